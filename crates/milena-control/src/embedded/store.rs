@@ -406,6 +406,10 @@ impl Store {
     /// Updates `status.settledBrokers`, the brokers that have received their share of partitions. A broker
     /// that is added at a later start is not listed there, so the controller moves partitions onto it.
     fn store_settled_brokers(&mut self) {
+        // The first start applies users before it sets the number of brokers. Those brokers are not added later.
+        if self.epochs.is_empty() && self.topics.is_empty() {
+            return;
+        }
         let settled = self.controller.summary().settled;
         let known = self.cluster.status.as_ref().and_then(|status| status.settled_brokers.as_ref());
         if known.is_some_and(|known| known.iter().eq(&settled)) {

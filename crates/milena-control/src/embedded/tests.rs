@@ -85,6 +85,14 @@ async fn settled_brokers_are_persisted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn brokers_of_the_first_start_do_not_count_as_added() {
+    let dir = tempfile::tempdir().unwrap();
+    Embedded::open(ObjectFiles::open(dir.path().to_owned()).unwrap(), Uuid::max()).unwrap().decide().unwrap();
+    let status = open_of(dir.path(), 3).cluster().status.unwrap();
+    assert_eq!(status.settled_brokers, Some(vec![0, 1, 2]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn names_are_taken_once_and_free_after_deletion() {
     let dir = tempfile::tempdir().unwrap();
     let embedded = open(dir.path());

@@ -115,6 +115,15 @@ def test_failed_start_is_not_remembered(start_broker, admin_of):
     assert admin_of(broker).call("describe_config", topic="t")["retention.ms"][0] == "-1"
 
 
+def test_user_flag_does_not_make_the_other_brokers_late_joiners(own_broker):
+    """Partitions move to brokers that are not settled. A failed start shows the state before any broker runs."""
+    own_broker.stop()
+    shutil.rmtree(own_broker.data_dir)
+    own_broker.arguments = ["--brokers", "2", "--user", "a=b", "--config", "broker.rack=a,b,c"]
+    assert_refused(own_broker, "3 racks")
+    assert "settledBrokers" not in (own_broker.data_dir / OBJECTS / "kafkaclusters/milena.yaml").read_text()
+
+
 def test_manifest_replaces_an_omitted_flag_with_a_warning(start_broker, admin_of, tmp_path):
     def write_manifest(cluster, topic):
         manifest.write_text(

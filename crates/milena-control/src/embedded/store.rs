@@ -406,6 +406,10 @@ impl Store {
     /// Updates `status.settledBrokers`, the brokers that have received their share of partitions. A broker
     /// that is added at a later start is not listed there, so the controller moves partitions onto it.
     fn store_settled_brokers(&mut self) {
+        // `--user` runs the controller before the number of brokers is known.
+        if self.brokers.is_empty() {
+            return;
+        }
         // The first start applies users before it sets the number of brokers. Those brokers are not added later.
         if self.epochs.is_empty() && self.topics.is_empty() {
             return;

@@ -4,7 +4,10 @@ import contextlib
 import json
 import os
 import re
+import socket
+import socketserver
 import subprocess
+import threading
 import time
 
 import pytest
@@ -160,6 +163,36 @@ def test_missing_permission_warns_and_continues(cli, denied, command, expected):
     assert expected in cli.warning(command)
     if denied != "topic DescribeConfigs":
         assert cli.warning("topics alter t --set delete.retention.ms=2d") == ""
+
+
+def test_stalled_lookup_does_not_block_the_change(cli):
+    port, list_offsets = wait.free_ports(), b"\0\2"
+    broker, relayed = (number.to_bytes(4, "big") for number in (cli.server.port, port))
+
+    def frame(stream):
+        size = stream.read(4)
+        return size + stream.read(int.from_bytes(size, "big"))
+
+    class StallAtListOffsets(socketserver.StreamRequestHandler):
+        def handle(self):
+            with socket.create_connection(("127.0.0.1", cli.server.port)) as server, server.makefile("rb") as responses:
+                while (request := frame(self.rfile)) and request[4:6] != list_offsets:
+                    server.sendall(request)
+                    self.wfile.write(frame(responses).replace(broker, relayed))
+                self.rfile.read()
+
+    class Relay(socketserver.ThreadingTCPServer):
+        allow_reuse_address = True
+
+    cli.create("t", FOREVER)
+    with Relay(("127.0.0.1", port), StallAtListOffsets) as relay:
+        threading.Thread(target=relay.serve_forever).start()
+        try:
+            done = milena("-b", f"127.0.0.1:{port}", "topics", "alter", "t", "--set", "retention.ms=1d")
+        finally:
+            relay.shutdown()
+    assert "cannot estimate how many: a broker did not respond in time" in done.stderr
+    cli.wait_for_count("t", 0)
 
 
 @pytest.mark.long

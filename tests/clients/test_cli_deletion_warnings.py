@@ -1,12 +1,14 @@
 """The CLI says how many records a config change deletes, and the brokers then delete about that many."""
 
 import contextlib
+import fcntl
 import json
 import os
 import re
 import socket
 import socketserver
 import subprocess
+import termios
 import threading
 import time
 
@@ -82,6 +84,21 @@ def test_terminal_is_asked_and_script_is_warned(cli):
         cli.wait_for_count(topic, 0)
 
 
+def test_prompt_is_visible_if_output_is_redirected(cli):
+    cli.create("t", FOREVER)
+    screen, terminal = os.openpty()
+    with open(screen, "r+b", buffering=0) as user, open(terminal, "wb", buffering=0) as stdin:
+        user.write(b"n\n")
+        subprocess.run(
+            ["milena", *cli.options, "topics", "alter", "t", "--set", "retention.ms=1d"],
+            executable=BINARY, stdin=stdin, capture_output=True, timeout=wait.PATIENCE, check=True,
+            start_new_session=True, preexec_fn=lambda: fcntl.ioctl(0, termios.TIOCSCTTY, 0),
+        )
+        stdin.write(b"\n")
+        shown = user.readline() + user.readline()
+        assert b"about 100 of 100 records" in shown and b"[y/N]" in user.readline()
+
+
 def test_only_harmful_changes_warn(cli):
     cli.create("t", FOREVER, days=0)
     cli.create("empty", count=0)
@@ -91,7 +108,7 @@ def test_only_harmful_changes_warn(cli):
     for change in ("t --set retention.ms=1 --set typo=1", "t --set retention.ms=1.5", "missing --set retention.ms=1"):
         refused = cli.in_terminal(f"topics alter {change}")
         assert refused.returncode != 0 and "warning" not in refused.stderr
-    assert "100 records in topic t within 10 minutes" in cli.in_terminal("topics alter t --set retention.ms=9m").stderr
+    assert "100 records in topic t within 24 minutes" in cli.in_terminal("topics alter t --set retention.ms=24m").stderr
     assert "compaction, which may delete up to 100" in cli.warning(f"topics alter t --set {COMPACT}")
     assert "100 records in topic t within 7 days" in cli.warning("topics alter t --unset cleanup.policy")
 

@@ -2,7 +2,8 @@
 
 use std::{
     collections::BTreeMap,
-    io::{self, BufRead as _, IsTerminal as _},
+    fs::File,
+    io::{self, BufRead as _, IsTerminal as _, Write as _},
 };
 
 use milena_admin::{Cluster, Resource};
@@ -46,8 +47,21 @@ pub async fn confirm_config_change(
         (true, false) => "This can permanently delete records. Continue?",
         (false, false) => "This lowers durability and can permanently delete records. Continue?",
     };
-    print_warnings(&[durability, deletion].concat());
-    confirm(yes || !io::stdin().is_terminal(), question)
+    let warnings = [durability, deletion].concat();
+    print_warnings(&warnings);
+    if yes || !io::stdin().is_terminal() {
+        return Ok(());
+    }
+    // Do not wait at an invisible prompt if standard error is redirected.
+    if !io::stderr().is_terminal()
+        && let Ok(mut terminal) = File::options().write(true).open("/dev/tty")
+    {
+        for warning in &warnings {
+            writeln!(terminal, "warning: {}", escape::line(warning))?;
+        }
+        write!(terminal, "{question} [y/N] ")?;
+    }
+    confirm(false, question)
 }
 
 /// Prints warnings to standard error.

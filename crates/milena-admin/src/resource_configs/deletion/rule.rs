@@ -11,7 +11,10 @@ pub const UNLIMITED: i64 = i64::MAX;
 
 /// Records that expire this many milliseconds after a change are reported too. It is twice the default interval
 /// between retention checks.
-pub const SOON_MS: i64 = 600_000;
+const SOON_MS: i64 = 600_000;
+
+/// With a retention below this many milliseconds, all records are reported, because `12m` may be meant as months.
+const SHORT_RETENTION_MS: i64 = 3_600_000;
 
 /// The size of a tiered partition is extrapolated from its local records. It is only considered to be within a
 /// limit if the limit is this many times larger.
@@ -52,7 +55,11 @@ impl Limit {
     /// Returns how far ahead to look for expiring records, in milliseconds. If records never expired before,
     /// they are probably an application's state, so all of them count.
     pub fn horizon_ms(self) -> i64 {
-        if self.before.is_some() { SOON_MS } else { self.after.max(SOON_MS) }
+        if self.before.is_some() && self.after >= SHORT_RETENTION_MS {
+            SOON_MS
+        } else {
+            self.after.max(SOON_MS)
+        }
     }
 
     /// Returns the current age above which records expire within the horizon.

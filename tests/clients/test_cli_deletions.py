@@ -100,6 +100,7 @@ def test_delete_offsets_of_one_topic(cli):
     assert list(cli.offsets("g")) == ["orders-0", "returns-0"]
     cli("groups delete-offsets g --topic orders -y")
     assert list(cli.offsets("g")) == ["returns-0"]
+    cli.broker.wait_for_output('object="group/g" change="offsets of orders"')
 
 
 def test_delete_offsets_of_a_share_group(cli):

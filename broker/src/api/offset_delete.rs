@@ -1,5 +1,7 @@
 //! OffsetDelete (KIP-496): deletes a group's committed offsets.
 
+use std::collections::BTreeSet;
+
 use kafka_protocol::{
     ResponseError,
     messages::{
@@ -84,6 +86,7 @@ pub async fn handle(
     match delete(coordinators, DeleteOffsetsRequest { group_id: request.group_id.to_string(), topics }).await
     {
         Err(Error::GroupIdNotFound) if passed.is_ok() => {
+            audit(call, &request.group_id, &responses);
             OffsetDeleteResponse::default().with_topics(responses)
         }
         Err(error) => OffsetDeleteResponse::default().with_error_code(error.code()),
@@ -94,8 +97,18 @@ pub async fn handle(
             for (response, deleted) in partitions.zip(deleted) {
                 response.error_code = code(deleted.error);
             }
+            audit(call, &request.group_id, &responses);
             OffsetDeleteResponse::default().with_topics(responses)
         }
+    }
+}
+
+fn audit(call: &Call, group: &str, responses: &[OffsetDeleteResponseTopic]) {
+    let changed = responses.iter().filter(|topic| topic.partitions.iter().any(|it| it.error_code == 0));
+    let topics: BTreeSet<&str> = changed.map(|topic| topic.name.as_str()).collect();
+    if !topics.is_empty() {
+        let change = format!("offsets of {}", Vec::from_iter(topics).join(", "));
+        call.audit_change(AclOperation::Delete, format_args!("group/{group}"), Some(change));
     }
 }
 

@@ -70,6 +70,29 @@ def test_blocked_consumer_commits_only_delivered_records(cli, end):
     assert list(map(int, lines + cli.values("large -g g"))) == list(range(3000))
 
 
+def test_reader_that_fails_loses_no_record(cli):
+    consumer = cli.start(f"consume orders -g g {VALUE_LINES}")
+    first = consumer.stdout.readline().decode().strip()
+    wait.until(lambda: any(cli.offsets("g").values()), "a commit")
+    consumer.stdout.close()
+    consumer.wait(wait.PATIENCE)
+    assert sorted([first, *cli.values("orders -g g")]) == list("abcxy")
+
+
+@pytest.mark.long
+def test_command_ends_if_its_reader_waits_for_that(cli):
+    consumer = cli.start("consume orders -g g")
+    assert (consumer.wait(wait.PATIENCE), sum(cli.offsets("g").values())) == (0, 5)
+
+
+def test_start_offsets_are_reported(cli):
+    cli("consume orders -g g --to-offset 1")
+    cli("topics delete-records orders -p 0 --all -y")
+    notes = cli("consume orders -g g").stderr
+    assert "resumes at orders:0=1 orders:1=1" in notes
+    assert "offset 1 of orders:0 is out of range; starting at 3" in notes
+
+
 def test_consumer_continues_after_records_are_deleted(cli):
     fill_large_topic(cli)
     consumer = cli.start(f"consume large {VALUE_LINES}")
@@ -94,7 +117,9 @@ def test_two_commands_share_the_partitions(cli):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("library", ["Java client 4.3", "franz-go 1.22.3", "confluent-kafka 2.16.1, group.protocol=consumer"])
+@pytest.mark.parametrize(
+    "library", ["Java client 4.3", "franz-go 1.22.3", "confluent-kafka 2.16.1, group.protocol=consumer"]
+)
 def test_application_shares_its_group_only_with_consent(cli, library):
     early = cli.start("consume orders -g g -f")
     early.stdout.readline()

@@ -112,7 +112,8 @@ def test_delete_offsets_of_a_share_group(cli):
 
 
 def test_create_if_not_exists(cli):
-    assert cli("topics create orders new -p 5 --if-not-exists").stdout == "topic/orders already exists\ntopic/new created\n"
+    created = cli("topics create orders new -p 5 --if-not-exists")
+    assert created.stdout == "topic/orders already exists\ntopic/new created\n"
     assert [len(topic["partitions"]) for topic in json.loads(cli("topics -o json").stdout)] == [5, 2]
     cli("topics create orders other --replicas 9 --if-not-exists", check=False)
 

@@ -89,7 +89,7 @@ impl TrackedOutput {
 }
 
 /// Returns the number of unread bytes if standard output is a pipe. Only Linux reports them to the writer.
-fn bytes_in_pipe() -> usize {
+pub fn bytes_in_pipe() -> usize {
     let is_pipe = fstat(io::stdout()).is_ok_and(|it| FileType::from_raw_mode(it.st_mode) == FileType::Fifo);
     let unread = if is_pipe { ioctl_fionread(io::stdout()).unwrap_or_default() } else { 0 };
     usize::try_from(unread).unwrap_or_default()

@@ -1,28 +1,35 @@
 //! `milena consume --group`: prints the partitions that the group assigns, and commits the printed records.
 
-use std::{collections::VecDeque, time::Duration};
+use std::{collections::VecDeque, pin::pin, time::Duration};
 
-use milena_admin::{Cluster, GroupMember, Offsets, Query, Reader};
+use milena_admin::{AssignedPartitions, Cluster, GroupMember, Offsets, Query, Reader};
 use tokio::{
     signal::unix::{SignalKind, signal},
-    time::{Instant, sleep_until, timeout},
+    time::{Instant, sleep, sleep_until, timeout},
 };
 
 use super::{
     Printer,
-    delivery::{Positions, TrackedOutput},
+    delivery::{Positions, TrackedOutput, bytes_in_pipe},
     source::RecordSource,
 };
 use crate::{
     CommandError, CommandResult,
     input::{confirm, print_warnings},
-    output::Out,
+    output::{Out, escape},
 };
 
 /// Interval between commits, and between heartbeats.
 const COMMIT_INTERVAL: Duration = Duration::from_secs(1);
-/// Maximum time that an ending command waits to complete a partly written record, and to leave the group.
+/// Maximum time that an ending command waits for its reader, and to leave the group.
 const SHUTDOWN_STEP_TIMEOUT: Duration = Duration::from_secs(2);
+/// Maximum time that a finished command waits for a pipe that is not being read, or for a first partition. Some
+/// programs read only after the command has exited.
+const LINGER_TIMEOUT: Duration = Duration::from_secs(10);
+/// Interval between checks whether a pipe was read.
+const PIPE_POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// Time after which a slow rebalance is reported.
+const SLOW_JOIN_NOTICE_DELAY: Duration = Duration::from_secs(5);
 /// The default `client.id`, by which `milena` commands in one group recognize each other.
 const CLI_CLIENT_ID: &str = "milena";
 const COMMIT_REJECTED: &str =
@@ -72,12 +79,7 @@ pub(super) async fn run(
         )?;
         options.may_share = true;
     }
-    if options.has_start && member.committed().await?.keys().any(|(topic, _)| printer.topics.contains(topic))
-    {
-        eprintln!(
-            "warning: --from does not apply to partitions with a committed offset; see `milena groups reset`"
-        );
-    }
+    report_start(&options, member.committed().await?);
     let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
     let mut stop_signal = async || {
         tokio::select! {
@@ -94,13 +96,53 @@ pub(super) async fn run(
     };
     let second_signal = async {
         // `timeout` signals both the process and its process group, which must not cancel the commit.
-        tokio::join!(stop_signal(), tokio::time::sleep(SHUTDOWN_STEP_TIMEOUT * 2))
+        tokio::join!(stop_signal(), sleep(SHUTDOWN_STEP_TIMEOUT * 2))
     };
     let closed = tokio::select! {
         result = session.close() => result,
         _ = second_signal => Err(CommandError::new("interrupted before the last commit was confirmed")),
     };
     if matches!(consumed, Err(CommandError::Failed { .. })) { consumed } else { closed.and(consumed) }
+}
+
+/// Prints the committed offsets, so that the user can restore them if the group belongs to a stopped application.
+fn report_start(options: &GroupOptions<'_>, mut committed: Offsets) {
+    committed.retain(|(topic, _), _| options.queries.iter().any(|query| query.topic == *topic));
+    if committed.is_empty() {
+        return;
+    }
+    let offsets: Vec<String> = committed
+        .iter()
+        .map(|((topic, partition), offset)| format!("{topic}:{partition}={offset}"))
+        .collect();
+    let text =
+        format!("Group {} resumes at {}, and commits the printed records.", options.group, offsets.join(" "));
+    eprintln!("{}", escape::line(&text));
+    if options.has_start {
+        eprintln!(
+            "warning: --from does not apply to partitions with a committed offset; see `milena groups reset`"
+        );
+    }
+}
+
+fn warn_if_moved(reader: &Reader, topic: &str, committed: &Offsets) {
+    for (partition, start) in reader.positions() {
+        if let Some(offset) = committed.get(&(topic.to_owned(), partition)).filter(|offset| **offset != start)
+        {
+            print_warnings(&[format!(
+                "offset {offset} of {topic}:{partition} is out of range; starting at {start}"
+            )]);
+        }
+    }
+}
+
+async fn join_with_notice(member: &mut GroupMember) -> milena_admin::Result<Vec<AssignedPartitions>> {
+    let mut join = pin!(member.join());
+    if let Ok(result) = timeout(SLOW_JOIN_NOTICE_DELAY, &mut join).await {
+        return result;
+    }
+    eprintln!("Waiting for the group's rebalance, which a busy or killed member delays.");
+    join.await
 }
 
 /// Returns a warning if the group has a member that is not a `milena` command.
@@ -130,7 +172,7 @@ impl GroupSession<'_> {
 
     /// Joins the group, and opens the assigned partitions at their committed offsets.
     async fn join(&mut self) -> Result<RecordSource, CommandError> {
-        let assignment = self.member.join().await?;
+        let assignment = join_with_notice(&mut self.member).await?;
         if !self.options.may_share
             && let Some(warning) = application_warning(&self.member, self.options.group).await?
         {
@@ -145,11 +187,12 @@ impl GroupSession<'_> {
             if !partitions.is_empty() {
                 let reader =
                     Reader::resume(self.cluster, Query { partitions, ..query.clone() }, &committed).await?;
+                warn_if_moved(&reader, &query.topic, &committed);
                 readers.push((index, reader.with_end_offset(self.options.end_offset)));
             }
         }
         if readers.is_empty() {
-            eprintln!("warning: other members of the group have all partitions");
+            eprintln!("warning: other members of the group have all partitions for now");
         }
         Ok(RecordSource::ArrivalOrder(readers))
     }
@@ -162,6 +205,9 @@ impl GroupSession<'_> {
         let follows = self.options.queries.iter().any(|query| query.follow);
         let (mut fetched, mut marked, mut is_at_end) = (VecDeque::new(), Positions::new(), false);
         let mut next_commit = Instant::now();
+        // Cooperative and KIP-848 members hand over partitions only in a second rebalance.
+        let expects_partitions = self.options.may_share && source.positions().is_empty();
+        let (mut unread, mut last_progress) = (0, Instant::now());
         loop {
             if Instant::now() >= next_commit {
                 if !self.commit(true).await? {
@@ -193,7 +239,14 @@ impl GroupSession<'_> {
             if self.output.has_pending() {
                 self.output.write_some().await?;
             } else if printer.left == 0 || is_at_end && !follows {
-                return Ok(GenerationEnd::Finished);
+                // The reader may still fail before it has read the rest of the pipe.
+                if std::mem::replace(&mut unread, bytes_in_pipe()) != unread {
+                    last_progress = Instant::now();
+                }
+                if unread == 0 && !expects_partitions || last_progress.elapsed() >= LINGER_TIMEOUT {
+                    return Ok(GenerationEnd::Finished);
+                }
+                sleep(PIPE_POLL_INTERVAL).await;
             } else {
                 tokio::select! {
                     next = source.next(), if !is_at_end => match next? {
@@ -206,11 +259,14 @@ impl GroupSession<'_> {
         }
     }
 
-    /// Writes the pending records, unless the reader is stalled.
+    /// Writes the pending records, and waits until the reader has taken them or has exited, unless it is stalled.
     async fn finish_writing(&mut self) -> CommandResult {
         let deadline = Instant::now() + SHUTDOWN_STEP_TIMEOUT;
         while self.output.has_pending() && Instant::now() < deadline {
             self.output.write_some().await?;
+        }
+        while bytes_in_pipe() > 0 && !self.out.is_closed() && Instant::now() < deadline {
+            sleep(PIPE_POLL_INTERVAL).await;
         }
         Ok(())
     }

@@ -7,7 +7,7 @@ import pytest
 
 from harness import disk, messages, wait, wire
 from harness.backups import wait_for_advice, wait_healthy
-from harness.cli import milena
+from harness.cli import Commands, milena
 from harness.transactions import Transaction
 from test_memory_limit import CONFIG, wait_for_errors
 
@@ -44,7 +44,10 @@ def test_full_disk(run, volume):
     wait_for_health(run, "Healthy")
 
 
-def test_deleting_records_frees_a_full_disk(run, volume):
+def test_deleting_records_frees_a_full_disk(volume, start_broker):
+    config = {"log.dir.reserved.bytes": 24 << 20, "log.retention.check.interval.ms": 500}
+    run = Commands(start_broker(data_dir=volume / "data", config=config))
+    run("topics create orders --set file.delete.delay.ms=0")
     run("produce", "orders", stdin=f"{'x' * 500_000}\n" * 40)
     (volume / "filler").write_bytes(bytes(16 << 20))
     wait_for_health(run, "Writes (DiskFull): orders-0")

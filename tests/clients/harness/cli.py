@@ -42,7 +42,8 @@ class Commands:
         return json.loads(self(f"groups describe {name} -o json").stdout)[0]
 
     def offsets(self, group):
-        return {f"{one['topic']}-{one['partition']}": one["committed"] for one in self.group(group)["progress"]}
+        rows = [one for one in self.group(group)["progress"] if one["committed"] is not None]
+        return {f"{one['topic']}-{one['partition']}": one["committed"] for one in rows}
 
     def close(self):
         for process in self.started:

@@ -162,7 +162,7 @@ impl Cluster {
             return refuse(&format!(
                 "it is compacted, so old records can be the current values of their keys. To allow it, run `milena \
                  topics alter {name} --set cleanup.policy=compact,delete --set retention.ms=-1 --set \
-                 retention.bytes=-1`"
+                 retention.bytes=-1`, and restore these configs afterward"
             ));
         }
         Ok(None)

@@ -72,7 +72,12 @@ async fn apply(plan: &RecordDeletion, cluster: &Cluster, out: &mut Out) -> Comma
     let done = plan.partitions.iter().filter(|it| !failed.contains(&it.partition));
     let deleted = records(done.map(PartitionDeletion::records).fold(0, i64::saturating_add));
     let Some((last, others)) = errors.split_last() else {
-        return Ok(out.message(&format!("topic/{}: {deleted} deleted", plan.topic))?);
+        out.message(&format!("topic/{}: {deleted} deleted", plan.topic))?;
+        // Without this, a user with a full disk would go on deleting.
+        if plan.records() > 0 {
+            out.message("Brokers free the disk space of whole segments, by default within 6 minutes.")?;
+        }
+        return Ok(());
     };
     if failed.len() < total {
         let ids = crate::commands::ids(&failed);

@@ -115,22 +115,17 @@ impl<'a> Writer<'a> {
 
     /// Reads the next batches from the local log, adds them to the index, and advances `offsets` past them.
     /// Returns `None` if there are no more batches.
-    async fn read_piece(
+    fn read_piece(
         &mut self,
-        reader: &Arc<LogReader>,
+        reader: &LogReader,
         offsets: &mut Range<i64>,
     ) -> Result<Option<Bytes>, TierError> {
         if offsets.start >= offsets.end {
             return Ok(None);
         }
-        let (reader, wanted) = (reader.clone(), offsets.clone());
         let allocate = |bytes| buffers::take(to_u64(bytes));
-        let read = move || reader.read_with(wanted.start, PIECE_BYTES, wanted.end, true, allocate);
-        // A restore point's uploads share one task, so a read that blocked it would stop all of them. The new
-        // task fails only if the runtime shuts down.
-        let task = tokio::spawn(milena_isolation::yielding(read));
-        let piece = task.await.map_err(|_| TierError::Changed)??.bytes;
-        let Some(end) = run_blocking(|| self.index_batches(&piece))? else { return Ok(None) };
+        let piece = reader.read_with(offsets.start, PIECE_BYTES, offsets.end, true, allocate)?.bytes;
+        let Some(end) = self.index_batches(&piece)? else { return Ok(None) };
         offsets.start = end;
         Ok(Some(piece))
     }
@@ -148,7 +143,7 @@ impl<'a> Writer<'a> {
         // those records without marking them as aborted.
         self.index.aborted = run_blocking(|| reader.aborted(offsets.start, offsets.end))?;
         self.index.epochs = epochs_within(&reader.epochs(), offsets.clone());
-        while let Some(piece) = self.read_piece(reader, &mut offsets).await? {
+        while let Some(piece) = milena_isolation::yielding(|| self.read_piece(reader, &mut offsets)).await? {
             self.send(piece).await?;
             if !offsets.is_empty() && cutoff.stops_at(offsets.start) {
                 self.index.aborted.retain(|one| one.first_offset < offsets.start);

@@ -410,10 +410,6 @@ impl Store {
         if self.brokers.is_empty() {
             return;
         }
-        // The first start applies users before it sets the number of brokers. Those brokers are not added later.
-        if self.epochs.is_empty() && self.topics.is_empty() {
-            return;
-        }
         let settled = self.controller.summary().settled;
         let known = self.cluster.status.as_ref().and_then(|status| status.settled_brokers.as_ref());
         if known.is_some_and(|known| known.iter().eq(&settled)) {

@@ -34,9 +34,10 @@ pub fn review<T: Editable>(saved: &str, edited: &str, inherited: &Settings) -> R
         return Err("its end is missing".to_owned());
     }
     let (old, mut new): (Value, Value) = (yaml::read(saved)?, yaml::read(edited)?);
+    restore_empty_collections(&old, &mut new);
     if old.get("kind").is_some() {
         check_identity(&old, &new)?;
-        manifest::parse(Path::new(""), edited).map_err(|error| error.field + &error.message)?;
+        manifest::parse(Path::new(""), &yaml::write(&new)?).map_err(|error| error.field + &error.message)?;
     }
     // As in Kubernetes, an edit does not change the status.
     if let Some(fields) = new.as_object_mut() {
@@ -55,6 +56,18 @@ pub fn review<T: Editable>(saved: &str, edited: &str, inherited: &Settings) -> R
             Err("a single bit differs, which suggests disk damage".to_owned())
         }
         _ => Ok(yaml::write(&kept)? + END),
+    }
+}
+
+/// Replaces the null that remains in YAML when the last entry of a map or list is deleted.
+fn restore_empty_collections(old: &Value, new: &mut Value) {
+    for (key, value) in new.as_object_mut().into_iter().flatten() {
+        match old.get(key) {
+            Some(Value::Object(_)) if value.is_null() => *value = Value::Object(serde_json::Map::new()),
+            Some(Value::Array(_)) if value.is_null() => *value = Value::Array(Vec::new()),
+            Some(old) => restore_empty_collections(old, value),
+            None => {}
+        }
     }
 }
 

@@ -95,6 +95,14 @@ fn quota_can_change_by_one_bit_or_lose_its_last_line() {
 }
 
 #[test]
+fn only_config_can_be_deleted() {
+    let spec = json!({"cluster": "milena", "partitions": 1, "config": {"retention.ms": "1000"}});
+    let stored = Stored::new::<KafkaTopic>("KafkaTopic", &spec);
+    let topic: KafkaTopic = stored.load(stored.text.replace("    retention.ms: '1000'\n", "")).unwrap();
+    assert!(topic.spec.config.is_empty());
+}
+
+#[test]
 fn edit_is_compared_with_the_last_accepted_edit() {
     let stored = Stored::topic();
     stored.load::<KafkaTopic>(stored.text.replace("'864000000'", "-1")).unwrap();

@@ -114,6 +114,15 @@ class ManualMember:
         return self.group.committed(self.name, 0)
 
 
+@pytest.mark.parametrize("is_rebalancing", [True, False])
+def test_unknown_assignment_is_a_warning(broker, name, is_rebalancing):
+    fill(broker, name)
+    member = ManualMember(broker, name, "classic")
+    if is_rebalancing:
+        member.group.ask("JoinGroup", 3, MemberId=member.id, **member.join_fields)
+    assert ("The group is rebalancing" in force(broker, name, *NO_WAIT).stderr) == is_rebalancing
+
+
 @pytest.mark.long
 @pytest.mark.parametrize(("library", "style"), MATRIX)
 def test_running_members_skip_a_record(broker, name, library, style):

@@ -150,6 +150,11 @@ impl ForcedReset {
                 uncommitted.join(", ")
             ));
         }
+        if group.state != "Stable" {
+            let warning = "The group is rebalancing, so it may have further partitions without a committed offset. \
+                Members with auto.offset.reset=latest skip the unread records there.";
+            warnings.push(warning.to_owned());
+        }
         warnings
     }
 

@@ -6,6 +6,7 @@ use milena_archive::{
     bucket::{Bucket, Location, Options},
     catalog::{CheckedSummary, Claim, check_restore_points, delete_copy, list_restore_points},
     downgrade::{self, OnLostPage},
+    tier::TierError,
 };
 
 use crate::{
@@ -140,25 +141,30 @@ async fn convert(bucket: &Bucket, undo: bool, on_lost_page: OnLostPage, out: &mu
         if undo { downgrade::undo(bucket).await } else { downgrade::apply(bucket, on_lost_page).await };
     let results = results.map_err(|error| CommandError::new(error).context(url))?;
     let (total, mut failed) = (results.len(), 0_usize);
+    let mut hint = "";
     let consequence = if on_lost_page == OnLostPage::Discard {
         "the restore points that need it stay incomplete, and brokers will delete the segments that only it lists"
     } else {
         "put it back, or wait until its restore points expire"
     };
     for downgrade::PartitionResult { folder, error, lost_pages, .. } in results {
-        for page in lost_pages {
+        for page in &lost_pages {
             eprintln!("warning: page {page} is missing or damaged; {consequence}");
         }
         if let Some(error) = error {
             eprintln!("warning: {folder}: {}", crate::output::escape::line(&error.to_string()));
             failed += 1;
+            let is_lost =
+                !lost_pages.is_empty() || matches!(error, TierError::Missing(_) | TierError::Damaged { .. });
+            if is_lost && !undo && on_lost_page == OnLostPage::Refuse {
+                hint = " To give up a lost page of restore-points.json, add --discard-lost-pages.";
+            }
         }
     }
     if failed > 0 {
         return Err(CommandError::new_with_advice(
             format!("{failed} of {total} partitions in {url} were not converted"),
-            "Fix the causes above, and run the command again. To give up a lost page of restore-points.json, add \
-             --discard-lost-pages.",
+            format!("Fix the causes above, and run the command again.{hint}"),
         ));
     }
     let state = if undo { "may use the current format again" } else { "is ready for a rollback to 0.2.1" };

@@ -120,7 +120,7 @@ def test_unknown_assignment_is_a_warning(broker, name, is_rebalancing):
     member = ManualMember(broker, name, "classic")
     if is_rebalancing:
         member.group.ask("JoinGroup", 3, MemberId=member.id, **member.join_fields)
-    assert ("The group is rebalancing" in force(broker, name, *NO_WAIT).stderr) == is_rebalancing
+    assert ("The group is not stable" in force(broker, name, *NO_WAIT).stderr) == is_rebalancing
 
 
 @pytest.mark.long

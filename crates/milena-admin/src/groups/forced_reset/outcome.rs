@@ -151,8 +151,9 @@ impl ForcedReset {
             ));
         }
         if group.state != "Stable" {
-            let warning = "The group is rebalancing, so it may have further partitions without a committed offset. \
-                Members with auto.offset.reset=latest skip the unread records there.";
+            let warning = "The group is not stable, so not all partitions without a committed offset are known. \
+                Members with auto.offset.reset=latest skip the unread records there. To see those partitions, \
+                wait until the group is stable.";
             warnings.push(warning.to_owned());
         }
         warnings

@@ -7,6 +7,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use k8s_openapi::jiff::civil::Date;
 use milena_test_support::skip::report_skipped;
 use serde::Deserialize as _;
 use serde_json::{Value, json};
@@ -41,10 +42,19 @@ fn chart_contains_current_crds() {
 }
 
 #[test]
-fn changelog_version_matches_workspace() {
+fn changelog_is_dated_and_starts_with_workspace_version() {
     let changelog = fs::read_to_string(root().join("CHANGELOG.md")).unwrap();
-    let mut sections = changelog.lines().filter_map(|line| line.strip_prefix("## "));
-    assert_eq!(sections.find(|title| *title != "Unreleased"), Some(env!("CARGO_PKG_VERSION")));
+    let entries: Vec<(&str, Date)> = changelog
+        .lines()
+        .filter_map(|line| line.strip_prefix("## "))
+        .filter(|title| *title != "Unreleased")
+        .map(|title| {
+            let (version, date) = title.split_once(" - ").expect("a title is `VERSION - YYYY-MM-DD`");
+            (version, date.parse().unwrap())
+        })
+        .collect();
+    assert_eq!(entries[0].0, env!("CARGO_PKG_VERSION"));
+    assert!(entries.is_sorted_by(|newer, older| newer.0 != older.0 && newer.1 >= older.1), "{entries:?}");
 }
 
 #[test]

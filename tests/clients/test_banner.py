@@ -1,7 +1,9 @@
-"""The commands in the startup banner work with only the broker's binary."""
+"""The startup banner names the web console, and its commands work with only the broker's binary."""
 
+import json
 import re
 import subprocess
+from itertools import takewhile
 
 import pytest
 
@@ -29,5 +31,18 @@ def test_suggested_commands_work(tmp_path, started_by):
             # The banner is the same after a restart, when the topic exists.
             script = " && ".join(commands * 2)
             assert "hello" in subprocess.check_output(script, shell=True, env=env, text=True, timeout=wait.PATIENCE)
+        finally:
+            process.terminate()
+
+
+@pytest.mark.parametrize("is_ephemeral", [False, True])
+def test_only_port_0_gets_the_console_label_that_released_fixtures_parse(tmp_path, is_ephemeral):
+    port, label = (0, "See how it is at") if is_ephemeral else (wait.free_ports(1), "Web console:")
+    flags = ["--listen", "127.0.0.1:0", "--schemas-listen", "127.0.0.1:0", "--http-listen", f"127.0.0.1:{port}"]
+    with subprocess.Popen([BINARY, "--data-dir", tmp_path, *flags], stdout=subprocess.PIPE, text=True) as process:
+        try:
+            banner = list(takewhile(lambda line: not line.startswith("Stop with"), process.stdout))
+            url = json.loads((tmp_path / "addresses.json").read_text())["webConsole"]
+            assert f"{label} {url}\n" in banner
         finally:
             process.terminate()

@@ -67,6 +67,8 @@ pub struct Banner<'a> {
     /// The shell word that runs this binary.
     pub program: &'a str,
     pub first_port: u16,
+    /// Whether `--http-listen` has port 0, so that the caller must find out the web console's port.
+    pub has_ephemeral_console_port: bool,
     pub broker_ids: &'a [i32],
     pub data_dirs: &'a [PathBuf],
     pub topics: usize,
@@ -124,7 +126,11 @@ impl Banner<'_> {
             add("REST API", "REST API:", address.to_string());
         }
         match &addresses.web_console {
-            Some(url) => add("Web console", "See how it is at", url.clone()),
+            // Released versions of `pytest-milena` and the Kafka image ask for port 0, and match this label.
+            Some(url) if self.has_ephemeral_console_port => {
+                add("Web console", "See how it is at", url.clone())
+            }
+            Some(url) => add("Web console", "Web console:", url.clone()),
             None => {
                 add("Web console", "No web console:", in_use(DEFAULT_CONSOLE_ADDRESS.port(), "--http-listen"))
             }
@@ -176,6 +182,7 @@ mod tests {
             addresses,
             program: "milena-broker",
             first_port: 9092,
+            has_ephemeral_console_port: false,
             broker_ids: &[0, 1],
             data_dirs,
             topics: 0,

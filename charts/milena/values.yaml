@@ -12,7 +12,9 @@ operator:
     tag: ""
     # Image digest (sha256:…). Takes precedence over the tag.
     digest: ""
-    pullPolicy: IfNotPresent
+    # Defaults to Never for images under milena.dev/, which are not published and must be loaded onto the
+    # nodes, and to IfNotPresent for all others. Set it if your own registry mirror serves milena.dev.
+    pullPolicy: ""
   # One replica holds the leader Lease, and another takes over within 4 s if its node fails. Failover of
   # brokers on that node waits for the takeover. With 1 replica it waits until Kubernetes reschedules the
   # operator, which takes 5 minutes by default.
@@ -42,7 +44,8 @@ broker:
     repository: milena.dev/broker
     tag: ""
     digest: ""
-    pullPolicy: IfNotPresent
+    # Also applies to spec.image. The default depends on each cluster's image, as in operator.image.
+    pullPolicy: ""
   log:
     # Broker log level and format, as in operator.log. A change causes a rolling restart.
     level: info

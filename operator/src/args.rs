@@ -14,9 +14,10 @@ pub struct Args {
     #[arg(long, env = "MILENA_BROKER_IMAGE", default_value = concat!("milena.dev/broker:", env!("CARGO_PKG_VERSION")))]
     pub broker_image: String,
 
-    /// Pull policy of the broker image: Always, IfNotPresent or Never.
-    #[arg(long, env = "MILENA_BROKER_IMAGE_PULL_POLICY", default_value = "IfNotPresent")]
-    pub broker_image_pull_policy: PullPolicy,
+    /// Pull policy of the broker image: Always, IfNotPresent or Never. Defaults to Never for images under
+    /// milena.dev/, which are not published, and to IfNotPresent for all others.
+    #[arg(long, env = "MILENA_BROKER_IMAGE_PULL_POLICY")]
+    pub broker_image_pull_policy: Option<PullPolicy>,
 
     /// Comma-separated image pull Secrets for the broker image. They must exist in the namespace of each
     /// KafkaCluster.
@@ -171,8 +172,9 @@ mod tests {
     fn pull_policies_use_kubernetes_names() {
         for policy in PullPolicy::value_variants() {
             let line = ["--broker-image-pull-policy", policy.name()];
-            assert_eq!(parse(&line).unwrap().broker_image_pull_policy, *policy);
+            assert_eq!(parse(&line).unwrap().broker_image_pull_policy, Some(*policy));
         }
+        assert_eq!(parse(&[]).unwrap().broker_image_pull_policy, None);
         assert!(parse(&["--broker-image-pull-policy", "Sometimes"]).is_err());
     }
 }

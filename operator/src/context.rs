@@ -25,8 +25,8 @@ use crate::watch::{ObjectName, name_of, trim};
 pub struct Defaults {
     /// Broker image.
     pub image: String,
-    /// Image pull policy.
-    pub pull_policy: PullPolicy,
+    /// Image pull policy. If unset, it depends on the image of each cluster.
+    pub pull_policy: Option<PullPolicy>,
     /// Image pull Secrets.
     pub pull_secrets: Vec<String>,
     /// Log level.

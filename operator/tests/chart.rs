@@ -147,6 +147,32 @@ fn digests_and_pull_secrets_reach_the_operator_and_the_brokers() {
 }
 
 #[test]
+fn unpublished_operator_image_is_not_pulled_by_default() {
+    let Some(helm) = Helm::find() else { return };
+    for (values, expected) in [
+        ("operator.image.tag=", "Never"),
+        ("operator.image.tag=dev", "Never"),
+        ("operator.image.repository=example.com/milena.dev/operator", "IfNotPresent"),
+        ("operator.image.repository=milena.dev.example.com/operator", "IfNotPresent"),
+        ("operator.image.pullPolicy=IfNotPresent", "IfNotPresent"),
+    ] {
+        let operator = &helm.object("Deployment", values).unwrap()["spec"]["template"];
+        for pod in [operator, &helm.object("Pod", values).unwrap()] {
+            assert_eq!(pod["spec"]["containers"][0]["imagePullPolicy"], expected, "{values}");
+        }
+    }
+}
+
+#[test]
+fn broker_pull_policy_is_passed_only_if_set() {
+    let Some(helm) = Helm::find() else { return };
+    let name = "MILENA_BROKER_IMAGE_PULL_POLICY";
+    let pod = |values| helm.object("Deployment", values).unwrap()["spec"]["template"]["spec"].clone();
+    assert!(!pod("broker.image.tag=dev").to_string().contains(name));
+    assert_eq!(variable(&pod("broker.image.pullPolicy=Always"), name), "Always");
+}
+
+#[test]
 fn pods_have_no_fixed_user_by_default() {
     let Some(helm) = Helm::find() else { return };
     let mut security = json!({ "runAsNonRoot": true, "seccompProfile": { "type": "RuntimeDefault" } });

@@ -32,6 +32,11 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" | 
 {{- end -}}
 {{- end -}}
 
+{{/* Renders the pull policy for an image's values. milena.dev is not a registry of this project. */}}
+{{- define "milena.pullPolicy" -}}
+{{- .pullPolicy | default (hasPrefix "milena.dev/" .repository | ternary "Never" "IfNotPresent") -}}
+{{- end -}}
+
 {{- define "milena.operatorImage" -}}
 {{- include "milena.image" (list .Values.operator.image .Chart.AppVersion) -}}
 {{- end -}}
@@ -66,7 +71,7 @@ tolerations:
 {{/* Common fields of the operator container. Ends with the `env` entries that identify the installation. */}}
 {{- define "milena.container" -}}
 image: {{ include "milena.operatorImage" . | quote }}
-imagePullPolicy: {{ .Values.operator.image.pullPolicy }}
+imagePullPolicy: {{ include "milena.pullPolicy" .Values.operator.image }}
 resources:
   {{- toYaml .Values.operator.resources | nindent 2 }}
 securityContext:

@@ -45,7 +45,9 @@ spec:
       - name: operator
         {{- include "milena.container" . | nindent 8 }}
         - {name: MILENA_BROKER_IMAGE, value: {{ include "milena.brokerImage" . | quote }}}
-        - {name: MILENA_BROKER_IMAGE_PULL_POLICY, value: {{ .Values.broker.image.pullPolicy }}}
+        {{- with .Values.broker.image.pullPolicy }}
+        - {name: MILENA_BROKER_IMAGE_PULL_POLICY, value: {{ . }}}
+        {{- end }}
         {{- with .Values.imagePullSecrets }}
         {{- $names := list }}
         {{- range . }}{{ $names = append $names .name }}{{ end }}

@@ -18,6 +18,7 @@ use super::pools::Pool;
 use super::rollout_record::Record;
 use super::stateful_sets::{self, StatefulSets};
 use super::validate::ResolvedCluster;
+use crate::args::PullPolicy;
 use crate::brokers::CONTAINER;
 use crate::hash::fnv1a;
 
@@ -30,8 +31,10 @@ pub const NODE_SPREAD_REVISION: u8 = 2;
 pub const RESOURCE_REQUESTS_REVISION: u8 = 3;
 /// The pod template revision that names the default container for `kubectl logs` and `kubectl exec`.
 pub const DEFAULT_CONTAINER_REVISION: u8 = 4;
+/// The pod template revision that does not pull images under `milena.dev/` by default.
+pub const LOCAL_IMAGE_REVISION: u8 = 5;
 /// The pod template revision for new pods.
-const NEWEST: u8 = DEFAULT_CONTAINER_REVISION;
+const NEWEST: u8 = LOCAL_IMAGE_REVISION;
 
 /// The inputs of a pod template other than the KafkaCluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -118,8 +121,13 @@ fn unchanged_inputs(
     before: &Record,
 ) -> Result<Option<TemplateInputs>, serde_json::Error> {
     for known in [&before.templates, &before.former].into_iter().filter_map(|all| all.get(&pool.set)) {
-        if known.hash == hash(cluster, pool, &known.basis)? {
-            return Ok(Some(known.basis.clone()));
+        // `helm upgrade --reuse-values` passes the former default pull policy explicitly. When that value is
+        // dropped, the revision with the former default still produces the same template.
+        for revision in [known.basis.revision, known.basis.revision.min(DEFAULT_CONTAINER_REVISION)] {
+            let basis = TemplateInputs { revision, ..known.basis.clone() };
+            if known.hash == hash(cluster, pool, &basis)? {
+                return Ok(Some(basis));
+            }
         }
     }
     Ok(None)
@@ -150,10 +158,12 @@ pub fn template_inputs_of(set: &DynamicObject) -> Option<TemplateInputs> {
     let annotations = template.pointer("/metadata/annotations")?;
     let spread = template.pointer("/spec/topologySpreadConstraints").and_then(Value::as_array);
     let is_over_nodes = |one: &Value| one.get("topologyKey").and_then(Value::as_str) == Some(NODE);
+    let has_default_container =
+        annotations.get(IMAGE).and(annotations.get(names::DEFAULT_CONTAINER)).is_some();
+    let never_pulls = broker_field(set, "imagePullPolicy") == Some(PullPolicy::Never.name());
     let revision = match () {
-        () if annotations.get(IMAGE).and(annotations.get(names::DEFAULT_CONTAINER)).is_some() => {
-            DEFAULT_CONTAINER_REVISION
-        }
+        () if has_default_container && never_pulls => LOCAL_IMAGE_REVISION,
+        () if has_default_container => DEFAULT_CONTAINER_REVISION,
         () if annotations.get(IMAGE).is_some() => RESOURCE_REQUESTS_REVISION,
         () if spread.is_some_and(|all| all.iter().any(is_over_nodes)) => NODE_SPREAD_REVISION,
         () => FIRST_REVISION,
@@ -164,9 +174,14 @@ pub fn template_inputs_of(set: &DynamicObject) -> Option<TemplateInputs> {
 
 /// Returns the broker image of a StatefulSet.
 pub fn image_of(set: &DynamicObject) -> Option<&str> {
+    broker_field(set, "image")
+}
+
+/// Returns a string field of a StatefulSet's broker container.
+fn broker_field<'a>(set: &'a DynamicObject, field: &str) -> Option<&'a str> {
     let containers = set.data.pointer("/spec/template/spec/containers")?.as_array()?;
     let is_broker = |one: &&Value| one.get("name").and_then(Value::as_str) == Some(CONTAINER);
-    containers.iter().find(is_broker)?.get("image")?.as_str()
+    containers.iter().find(is_broker)?.get(field)?.as_str()
 }
 
 fn hash(cluster: &ResolvedCluster, pool: &Pool, basis: &TemplateInputs) -> Result<String, serde_json::Error> {

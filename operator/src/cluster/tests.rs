@@ -18,7 +18,6 @@ use super::build::{DesiredObject, build};
 use super::diff::{self, Applied, ApplyCause, decide};
 use super::stateful_sets::{STATEFUL_SETS, StatefulSets};
 use super::validate::{Invalid, ResolvedCluster, validate};
-use crate::args::PullPolicy;
 use crate::context::Defaults;
 
 fn cluster(spec: Value) -> KafkaCluster {
@@ -33,7 +32,7 @@ fn cluster(spec: Value) -> KafkaCluster {
 fn defaults() -> Defaults {
     Defaults {
         image: "broker:1".to_owned(),
-        pull_policy: PullPolicy::IfNotPresent,
+        pull_policy: None,
         pull_secrets: Vec::new(),
         log: "info".to_owned(),
         log_format: "text",

@@ -15,16 +15,21 @@ use milena_crds::names;
 use serde_json::Value;
 
 use super::{config, label_selector, labels, pod_extensions, pool_label, rbac};
+use crate::args::PullPolicy;
 use crate::brokers::CONTAINER;
 use crate::cluster::object_storage;
 use crate::cluster::pools::Pool;
 use crate::cluster::template_revisions::{
-    DEFAULT_CONTAINER_REVISION, NODE_SPREAD_REVISION, RESOURCE_REQUESTS_REVISION, TemplateInputs,
+    DEFAULT_CONTAINER_REVISION, LOCAL_IMAGE_REVISION, NODE_SPREAD_REVISION, RESOURCE_REQUESTS_REVISION,
+    TemplateInputs,
 };
 use crate::cluster::validate::ResolvedCluster;
 
 /// Pod annotation that records the image the pod was created with.
 pub const IMAGE: &str = "milena.dev/image";
+/// Prefix of the images that users build and load onto their nodes. It is not a registry of this project, so
+/// a pull could run somebody else's code. The chart has the same rule for the operator's image.
+const LOCAL_IMAGE_PREFIX: &str = "milena.dev/";
 /// Default resource requests. The kubelet evicts pods without requests first.
 const REQUESTS: [(&str, &str); 2] = [("cpu", "100m"), ("memory", "128Mi")];
 /// Name of the first log volume and prefix of its PVCs, as in `data-demo-0`. Further volumes are `data-1`,
@@ -155,7 +160,7 @@ fn container(cluster: &ResolvedCluster, pool: &Pool, revision: u8) -> Container 
     Container {
         name: CONTAINER.to_owned(),
         image: Some(cluster.image().to_owned()),
-        image_pull_policy: Some(cluster.defaults.pull_policy.name().to_owned()),
+        image_pull_policy: Some(pull_policy(cluster, revision).name().to_owned()),
         env: Some(environment(cluster, pool)),
         ports: Some(ports(cluster)),
         // The startup probe need not allow for log recovery, which can take minutes, because the process
@@ -176,6 +181,16 @@ fn container(cluster: &ResolvedCluster, pool: &Pool, revision: u8) -> Container 
         volume_mounts: Some(volume_mounts),
         ..Container::default()
     }
+}
+
+/// Returns the configured pull policy, or else the default for the cluster's image.
+fn pull_policy(cluster: &ResolvedCluster, revision: u8) -> PullPolicy {
+    let is_local = revision >= LOCAL_IMAGE_REVISION && cluster.image().starts_with(LOCAL_IMAGE_PREFIX);
+    cluster.defaults.pull_policy.unwrap_or(if is_local {
+        PullPolicy::Never
+    } else {
+        PullPolicy::IfNotPresent
+    })
 }
 
 fn default_resources() -> ResourceRequirements {

@@ -3,6 +3,7 @@
 //! server stored them.
 
 use super::*;
+use crate::args::PullPolicy;
 use crate::cluster::diff::contains;
 use crate::cluster::rollout_record::Record;
 use crate::cluster::template_revisions::choose;
@@ -13,6 +14,7 @@ const RELEASES: [(&str, &str); 4] = [
     ("0.2.0", include_str!("../../../tests/releases/0.2.0.json")),
     ("0.2.1", include_str!("../../../tests/releases/0.2.1.json")),
 ];
+const LOCAL_IMAGE: &str = "milena.dev/broker:dev";
 
 /// A cluster's spec and the two objects that define its pods.
 #[derive(Clone, serde::Deserialize)]
@@ -52,6 +54,15 @@ impl ClusterObjects {
 
     fn template(&self) -> &Value {
         &self.stateful_set.data["spec"]["template"]
+    }
+
+    fn pull_policy(&self) -> &Value {
+        &self.template()["spec"]["containers"][0]["imagePullPolicy"]
+    }
+
+    fn without_record(mut self) -> Self {
+        self.config_map.metadata.annotations = None;
+        self
     }
 
     fn is_newest(&self) -> bool {
@@ -143,4 +154,59 @@ fn pods_rejected_by_openshift_lose_fixed_user() {
         released.after(|cluster| cluster.assigns_users = true).template().to_string().contains("65532")
     };
     assert_eq!((has_user(3), has_user(0)), (true, false));
+}
+
+#[test]
+fn pull_policy_follows_cluster_image_unless_configured() {
+    let published = "example.com/milena.dev/broker:1";
+    for (default, image, pull_policy, expected) in [
+        (LOCAL_IMAGE, None, None, "Never"),
+        (published, None, None, "IfNotPresent"),
+        (published, Some(LOCAL_IMAGE), None, "Never"),
+        (LOCAL_IMAGE, Some(published), None, "IfNotPresent"),
+        ("milena.dev.example.com/broker:1", None, None, "IfNotPresent"),
+        (LOCAL_IMAGE, None, Some(PullPolicy::IfNotPresent), "IfNotPresent"),
+        (published, None, Some(PullPolicy::Never), "Never"),
+    ] {
+        let defaults = Defaults { image: default.to_owned(), pull_policy, ..defaults() };
+        let cluster = cluster(json!({ "brokers": 3, "storage": { "size": "1Gi" }, "image": image }));
+        let cluster = validate(&cluster, &defaults, &StatefulSets::default(), &BTreeSet::new()).unwrap();
+        let set = find(&build(&cluster, Evictable::Any, None).unwrap(), "StatefulSet", "demo");
+        let broker = &set.data["spec"]["template"]["spec"]["containers"][0];
+        assert_eq!(broker["imagePullPolicy"], expected, "{default} {image:?} {pull_policy:?}");
+    }
+}
+
+#[test]
+fn local_image_keeps_pull_policy_until_next_restart() {
+    for (name, release) in &RELEASES[..4] {
+        // The record has the hash of the template with the original image.
+        let released = ClusterObjects::by(&release.replace("broker:1", LOCAL_IMAGE)).without_record();
+        let mut template = released.template().clone();
+        without_defaults(&mut template);
+        let kept = released.after(|cluster| cluster.record.images.good = Some(LOCAL_IMAGE.to_owned()));
+        assert_eq!(*kept.after(|_| ()).template(), template, "{name}");
+
+        let upgrading =
+            kept.after(|cluster| cluster.record.images.current = "milena.dev/broker:2".to_owned());
+        assert_eq!(upgrading.pull_policy(), "Never", "{name}");
+        let back = upgrading.after(|cluster| cluster.record.images.current = LOCAL_IMAGE.to_owned());
+        assert_eq!(*back.template(), template, "{name}, rolled back");
+    }
+}
+
+#[test]
+fn lost_record_keeps_pull_policy() {
+    let local = ClusterObjects::by(RELEASES[0].1)
+        .after(|cluster| cluster.record.images.current = LOCAL_IMAGE.to_owned());
+    assert_eq!(local.without_record().after(|_| ()).pull_policy(), "Never");
+}
+
+#[test]
+fn dropping_reused_pull_policy_restarts_no_broker() {
+    let reused = ClusterObjects::by(RELEASES[0].1).after(|cluster| {
+        cluster.record.images.current = LOCAL_IMAGE.to_owned();
+        cluster.defaults.pull_policy = Some(PullPolicy::IfNotPresent);
+    });
+    assert_eq!(reused.after(|_| ()).template(), reused.template());
 }

@@ -1,7 +1,7 @@
 //! Mirrors groups and transactions. While a mirror's source cluster serves the topics, this broker's
 //! coordinators proxy requests to the source's coordinators, and write each result to their own logs before
 //! they respond to the client. They thus already have most of the state, and a cutover has little more to
-//! copy than the latest offsets.
+//! copy than the latest offsets. The decisions about transactions are in `milena_mirror::transactions`.
 //!
 //! | module | subject |
 //! |---|---|

@@ -11,6 +11,7 @@
 //! - [`records::Cursor`] decides where a partition fetches next and which batches it stores.
 //! - [`topics::Difference`] describes how a local topic differs from the source's.
 //! - [`coordinators::Stage`] decides which cluster handles group and transaction requests.
+//! - `transactions` gives a transaction the same outcome in both clusters.
 //! - [`preflight::SourceLimits`] finds configs that would make this cluster reject what the source accepts.
 //! - [`write_back::SourceLog`] plans the requests that write local records to the source.
 //!
@@ -27,6 +28,9 @@ mod deprecated;
 pub mod preflight;
 pub mod records;
 pub mod topics;
+// Only `milena-mirror-io` uses this module, so it is not part of the stable API.
+#[doc(hidden)]
+pub mod transactions;
 pub mod write_back;
 
 #[doc(hidden)]

@@ -9,8 +9,11 @@ use std::{sync::Arc, time::Duration};
 use futures::future::BoxFuture;
 use kafka_protocol::messages::{DescribeTransactionsRequest, InitProducerIdRequest};
 use milena_admin::{Connection, Error};
-use milena_coordinators::transactions::{self, Generation, State, Transaction};
-use milena_mirror::coordinators::{SourceOutcome, SourceTransaction};
+use milena_coordinators::transactions::{self, Generation, Transaction};
+use milena_mirror::{
+    coordinators::SourceTransaction,
+    transactions::cutover::{CarriedStep, is_same_transaction},
+};
 use tokio::time::{sleep, timeout};
 
 use super::{
@@ -29,11 +32,6 @@ const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Highest transaction timeout in the request that fences a producer, in milliseconds. No transaction uses
 /// it, but it must not exceed the source's limit.
 const FENCING_TIMEOUT_MS: i32 = 60_000;
-
-/// Returns whether `now` is still the open transaction `carried`.
-fn is_same_transaction(now: &Transaction, carried: &Transaction) -> bool {
-    now.state == State::Ongoing && now.producer == carried.producer && now.started_ms == carried.started_ms
-}
 
 impl CoordinatorLink {
     /// Fences the producer of a carried transaction at the source, unless a failback needs the transaction
@@ -54,18 +52,14 @@ impl CoordinatorLink {
         };
         let Some(anchor) = carried.usable_anchor().filter(|_| is_open) else { return Ok(true) };
         let there = self.transaction_after_cutover(id).await?;
-        match self.find_outcome(id, carried.producer, anchor, there).await? {
-            SourceOutcome::Open => {
-                // To keep the source in step, the mirror must end the transaction there with the outcome that
-                // it gets here. That requires that the source still accepts the producer's epoch.
-                let is_needed = self.mirror.plan().keep_source_in_step && anchor.position.is_some();
-                if !is_needed {
-                    self.fence_at_source(id, carried).await.map_err(|error| unreadable(id, &error))?;
-                }
+        let outcome = self.find_outcome(id, carried.producer, anchor, there).await?;
+        let step = CarriedStep::of(outcome, anchor, self.mirror.plan().keep_source_in_step);
+        match step {
+            CarriedStep::Wait => {}
+            CarriedStep::FenceAtSource => {
+                self.fence_at_source(id, carried).await.map_err(|error| unreadable(id, &error))?;
             }
-            SourceOutcome::Committed => {
-                // Fence the producer, in case it has returned and is adding to what it takes for its next
-                // transaction.
+            CarriedStep::Commit => {
                 let end = commit_request(id, carried.producer, Generation::EpochPerTransaction);
                 let ended = self.relay.coordinators.transactions.ask(id, |here, token, now_ms, effects| {
                     if here.describe(id).is_some_and(|now| is_same_transaction(now, carried)) {
@@ -74,7 +68,7 @@ impl CoordinatorLink {
                 });
                 ended.await??;
             }
-            SourceOutcome::Aborted | SourceOutcome::Fenced | SourceOutcome::Unknown => return Ok(true),
+            CarriedStep::Done => return Ok(true),
         }
         Ok(false)
     }

@@ -18,14 +18,20 @@ use kafka_protocol::{
     },
 };
 use milena_admin::Topics;
-use milena_control::cluster::Topic;
-use milena_coordinators::transactions::{Add, Anchor, End, Error, Generation, Producer, State, Transaction};
+use milena_coordinators::transactions::{Add, Anchor, Error, Producer, Transaction};
 use milena_mirror::{
-    coordinators::{MarkerSearch, SourceOutcome, SourceTransaction, anchor_token, requested_outcome},
+    coordinators::{MarkerSearch, SourceOutcome, SourceTransaction, anchor_token},
     topics::Listing,
+    transactions::{
+        anchors::{
+            AddCheck, MissingAnchor, blocks_abort, blocks_add, first_partition, init_gives_up,
+            init_hides_abort, is_running, may_be_running, needs_latest_outcome, outcome_without_marker,
+        },
+        follow::{Ending, resolved_outcome},
+    },
     write_back::is_commit_marker,
 };
-use milena_node::coordinators::{FIRST_PRODUCER_ID, OFFSETS_TOPIC};
+use milena_node::coordinators::{FIRST_PRODUCER_ID, OFFSETS_TOPIC, new_producer_id};
 use milena_reasons::Reason;
 use milena_records::Batches;
 use milena_replicas::clock::now_ms;
@@ -33,7 +39,7 @@ use tracing::debug;
 
 use super::{
     CoordinatorKind, NotProxied, UNAVAILABLE,
-    commits::{END_WITH_NEW_EPOCH, EndingLock, commit_request},
+    commits::{END_WITH_NEW_EPOCH, EndingLock},
     follow_transactions::OWN_IDS,
     link::CoordinatorLink,
     outcome::SEARCH_OFFSETS,
@@ -52,16 +58,6 @@ fn with_partition(request: &Add, name: &str, index: i32) -> Add {
     Add { partitions: [(Arc::<str>::from(name), BTreeSet::from([index]))].into(), ..request.clone() }
 }
 
-fn is_compacted(topic: &Topic) -> bool {
-    topic.config.get("cleanup.policy").is_some_and(|policy| policy.as_str().contains("compact"))
-}
-
-/// Returns whether a transaction has exceeded its timeout by at least `least_ms`.
-pub fn is_overdue(transaction: &Transaction, least_ms: i64) -> bool {
-    let age_ms = now_ms().saturating_sub(transaction.started_ms);
-    age_ms.saturating_sub(i64::from(transaction.timeout_ms)) >= least_ms
-}
-
 impl CoordinatorLink {
     /// Stores an anchor if the producer's transaction, together with the partitions in `request`, has a local
     /// topic. Call this after adding the other partitions of `request`, and before adding its local partitions.
@@ -74,35 +70,16 @@ impl CoordinatorLink {
         Box::pin(async move {
             let (id, producer, image) = (request.id.as_str(), request.producer, self.image());
             let here = self.look_up(id).await?;
-            let here = here.filter(|here| here.state == State::Ongoing && here.producer == producer);
-            let added = here.as_ref().map(|here| here.partitions.clone()).unwrap_or_default();
-            let has_local = here.as_ref().is_some_and(|here| has_local_offsets || here.anchor.is_some())
-                || added.keys().chain(request.partitions.keys()).any(|name| self.is_local(&image, name));
-            if !has_local {
-                return Ok(());
-            }
-            let mirrored = added.iter().find_map(|(name, indexes)| {
-                self.topic(&image, name)?;
-                Some((name.clone(), *indexes.first()?))
-            });
-            let known = here.as_ref().and_then(Transaction::usable_anchor);
-            if known.is_some_and(|known| known.position.is_some() || mirrored.is_none()) {
-                return Ok(());
-            }
-            let mirrored = match self.begin_at_source(request, mirrored).await {
+            let missing =
+                MissingAnchor::of(here.as_ref(), request, has_local_offsets, self.is_mirrored(&image));
+            let Some(missing) = missing else { return Ok(()) };
+            let mirrored = match self.begin_at_source(request, missing.mirrored.clone()).await {
                 // The producer was initialized before its id was mirrored, so it cannot commit at the source.
                 Err(UNKNOWN_PRODUCER) => return Ok(()),
                 begun => begun?,
             };
             let there = self.transaction_at_source(id).await?;
-            let open = there.filter(|there| there.producer == producer && there.state == State::Ongoing);
-            let started_ms = open.map_or(-1, |there| there.started_ms);
-            // If the stored anchor has a different start time, it refers to an earlier transaction at the
-            // source. Keep it, because the local transaction must get the outcome of that earlier
-            // transaction.
-            if known.is_some_and(|known| known.started_ms != started_ms) {
-                return Ok(());
-            }
+            let Some(started_ms) = missing.started_ms(there) else { return Ok(()) };
             let position = match mirrored {
                 Some((name, index)) => {
                     let offset =
@@ -149,7 +126,8 @@ impl CoordinatorLink {
             }
         }
         // A partition gets the transaction's marker even if the transaction writes no record to it.
-        let Some((name, index)) = mirrored.or_else(|| self.first_partition()) else {
+        let Some((name, index)) = mirrored.or_else(|| first_partition(&self.image(), &self.mirror.name))
+        else {
             let message = format!(
                 "transactional id {id} cannot write to local topics before cutover, because this source shows a \
                  transaction's outcome only in mirrored topics, and there are none: exclude the id from \
@@ -160,15 +138,6 @@ impl CoordinatorLink {
         };
         self.relay.add_in_both(i16::MAX, &with_partition(request, &name, index), None).await?;
         Ok(Some((name, index)))
-    }
-
-    /// Returns the first partition of the mirrored topic whose name sorts first. Prefers topics that are not
-    /// compacted, because an offset gap after the anchor makes the outcome unknown.
-    fn first_partition(&self) -> Option<(Arc<str>, i32)> {
-        let image = self.image();
-        let mirrored = || image.topics.values().filter(|topic| topic.follows(&self.mirror.name));
-        let topic = mirrored().find(|topic| !is_compacted(topic)).or_else(|| mirrored().next())?;
-        Some((topic.name.clone(), 0))
     }
 
     async fn add_at_source(&self, request: &Add, name: &str, index: i32) -> Result<(), NotProxied> {
@@ -201,24 +170,20 @@ impl CoordinatorLink {
     pub fn check_same_transaction<'a>(&'a self, request: &'a Add) -> BoxFuture<'a, Result<(), NotProxied>> {
         Box::pin(async move {
             let here = self.look_up(&request.id).await?.filter(|here| here.producer == request.producer);
-            if here.as_ref().is_some_and(|here| here.is_in_doubt) {
-                return Err(Error::ConcurrentTransactions.into());
-            }
             let Some(here) = here else { return Ok(()) };
-            let Some(anchor) = here.usable_anchor() else {
-                return match self.blank_outcome(&request.id, &here).await? {
-                    Some(SourceOutcome::Committed | SourceOutcome::Aborted) => Err(UNAVAILABLE),
-                    _ => Ok(()),
-                };
-            };
-            // Without a start time, only the marker shows that the transaction has ended. The source rejects
-            // this request until it has written that marker.
-            if anchor.started_ms < 0
-                && let Some((name, index, _)) = &anchor.position
-            {
-                self.add_at_source(request, name, *index).await?;
+            match AddCheck::of(&here) {
+                AddCheck::Wait => Err(Error::ConcurrentTransactions.into()),
+                AddCheck::CheckLatest => {
+                    let latest = self.blank_outcome(&request.id, &here).await?;
+                    if blocks_add(latest) { Err(UNAVAILABLE) } else { Ok(()) }
+                }
+                AddCheck::FollowAnchor(partition) => {
+                    if let Some((name, index)) = partition {
+                        self.add_at_source(request, name, index).await?;
+                    }
+                    self.follow_anchor(&request.id).await
+                }
             }
-            self.follow_anchor(&request.id).await
         })
     }
 
@@ -230,15 +195,15 @@ impl CoordinatorLink {
         here: &'a Transaction,
     ) -> BoxFuture<'a, Result<(), NotProxied>> {
         Box::pin(async move {
-            let is_committed = self.blank_outcome(id, here).await? == Some(SourceOutcome::Committed);
-            if is_committed { Err(UNAVAILABLE) } else { Ok(()) }
+            let latest = self.blank_outcome(id, here).await?;
+            if blocks_abort(latest) { Err(UNAVAILABLE) } else { Ok(()) }
         })
     }
 
     /// Returns the outcome of the producer's latest transaction at the source, if `here` has a blank anchor
     /// and was open there. That outcome may belong to a later transaction, so it cannot decide `here`.
     async fn blank_outcome(&self, id: &str, here: &Transaction) -> Result<Option<SourceOutcome>, NotProxied> {
-        if !here.has_blank_anchor() || !self.concerns_source(&self.image(), &here.partitions) {
+        if !needs_latest_outcome(here, self.is_mirrored(&self.image())) {
             return Ok(None);
         }
         let there = if self.stage().accepts_source_state() {
@@ -253,14 +218,13 @@ impl CoordinatorLink {
     /// Returns whether the producer of a transaction with a blank anchor may still be writing it. The user
     /// must not resolve such a transaction, because the source would later give its part a separate outcome.
     async fn is_running(&self, id: &str, here: &Transaction) -> Result<bool, NotProxied> {
-        // Once the source has shown that the transaction ended, an open transaction there is a later one.
         let is_reported = self.unknown_outcomes.lock().get(id) == Some(&anchor_token(here));
-        if is_reported || is_overdue(here, 0) || !self.stage().accepts_source_state() {
+        if !may_be_running(here, is_reported, self.stage(), now_ms()) {
             return Ok(false);
         }
-        let is_only_local = !self.concerns_source(&self.image(), &here.partitions);
-        let there = self.transaction_at_source(id).await?.filter(|there| there.producer == here.producer);
-        Ok(there.is_some_and(|there| is_only_local || there.state == State::Ongoing))
+        let image = self.image();
+        let there = self.transaction_at_source(id).await?;
+        Ok(is_running(here, there, self.is_mirrored(&image)))
     }
 
     /// Returns whether the source confirms that it did not assign this producer id.
@@ -297,32 +261,20 @@ impl CoordinatorLink {
                 if self.look_up(id).await?.as_ref() != Some(&before) {
                     return Err(Error::ConcurrentTransactions.into());
                 }
-                let requested = requested_outcome(&name, &self.mirror.plan().resolved_commits);
-                let Some(is_commit) = requested else {
+                let requested = resolved_outcome(&before, &self.mirror.plan().resolved_commits);
+                let Some(requested) = requested else {
                     self.unknown_outcomes.lock().insert(id.into(), name);
                     return Err(UNAVAILABLE);
                 };
-                outcome = if is_commit { SourceOutcome::Committed } else { SourceOutcome::Fenced };
+                outcome = requested;
             }
             self.unknown_outcomes.lock().remove(id);
-            if outcome == SourceOutcome::Open {
+            let Some(ending) = Ending::of_anchored(id, &before, outcome, new_producer_id()) else {
                 return Ok(());
-            }
-            let is_commit = outcome == SourceOutcome::Committed;
-            // If the anchor is blank, the producer may still be writing. Fence it, or the rest of its
-            // transaction would get a separate outcome.
-            let generation = if is_blank { Generation::EpochPerTransaction } else { Generation::First };
-            let end = End { is_commit, ..commit_request(id, before.producer, generation) };
-            let ended =
-                self.relay.coordinators.transactions.ask(id, |here, token, now_ms, effects| {
-                    match here.describe(id) == Some(&before)
-                        && (is_blank || self.stage().accepts_source_state())
-                    {
-                        true if outcome == SourceOutcome::Fenced => here.abort(&id.into(), now_ms, effects),
-                        true => here.end(&end, token, now_ms, effects),
-                        false => {}
-                    }
-                });
+            };
+            let ended = self.relay.coordinators.transactions.ask(id, |here, token, now_ms, effects| {
+                ending.apply(here, &before, self.stage(), token, now_ms, effects);
+            });
             // Ignore the result and return a retriable error. The caller's next attempt finds out whether the
             // local transaction has ended.
             let _ = ended.await;
@@ -346,16 +298,14 @@ impl CoordinatorLink {
         id: &str,
         caller: Option<Producer>,
     ) -> Result<(), NotProxied> {
-        // A producer that initializes again gives up its own transaction.
-        let own = self.look_up(id).await?.filter(|here| caller == Some(here.producer));
-        if let Some(own) = own.filter(Transaction::has_blank_anchor) {
+        let own = self.look_up(id).await?.filter(|here| init_gives_up(here, caller));
+        if let Some(own) = own {
             self.check_abort(id, &own).await?;
             return self.abort_here(lock).await;
         }
         self.follow_anchor(id).await?;
         let Some(here) = self.look_up(id).await? else { return Ok(()) };
-        let has_no_marker = here.anchor.as_ref().is_some_and(|anchor| anchor.position.is_none());
-        if !has_no_marker || caller.is_some_and(|caller| caller != here.producer) {
+        if !init_hides_abort(&here, caller) {
             return Ok(());
         }
         // If the source is a Milena cluster, one InitProducerId request both aborts the transaction and
@@ -416,12 +366,7 @@ impl CoordinatorLink {
             let search = MarkerSearch { producer, next_offset: *offset, outcome: None };
             let found =
                 self.search_marker(name, *index, search).await.map_err(|error| unreadable(id, &error))?;
-            // Decide what it means if no commit or abort marker was found. If the anchor has a start time, the
-            // source's coordinator no longer shows this transaction, so a marker should exist and the outcome is
-            // unknown. Without a start time, assume that the transaction is still open.
-            let without_marker =
-                if anchor.started_ms < 0 { SourceOutcome::Open } else { SourceOutcome::Unknown };
-            Ok(found.unwrap_or(without_marker))
+            Ok(found.unwrap_or(outcome_without_marker(anchor)))
         })
     }
 

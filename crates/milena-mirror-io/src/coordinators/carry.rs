@@ -18,7 +18,7 @@ use std::{
 };
 
 use futures::future::join_all;
-use milena_coordinators::transactions::{PlaceholderKind, Producer, Transaction};
+use milena_coordinators::transactions::{Producer, Transaction};
 use milena_crds::{
     mirror::{MirrorFindings, MirrorIssue, MirrorPlan, Phase},
     names::RESOLVE_COMMITS,
@@ -26,6 +26,11 @@ use milena_crds::{
 use milena_mirror::{
     records::{Blocker, LogProducer, OpenTransaction, TransactionIndex, check_transactions},
     topics::{blocking_trouble, first_few, warning_trouble},
+    transactions::{
+        anchors::is_overdue,
+        cutover::{is_being_ended, is_final_check, is_planned, needs_confirmation, still_blocks},
+        scope::involves_source,
+    },
 };
 use milena_node::coordinators::OFFSETS_TOPIC;
 use milena_reasons::Reason;
@@ -36,10 +41,7 @@ use tokio::{
 };
 use tracing::debug;
 
-use super::{
-    CoordinatorKind, CoordinatorProxy, anchors::is_overdue, commits::is_being_ended, follow::Unfinished,
-    link::CoordinatorLink,
-};
+use super::{CoordinatorKind, CoordinatorProxy, follow::Unfinished, link::CoordinatorLink};
 use crate::{Mirror, records::Slot};
 
 /// Name under which this task adds its findings to the broker's status report for the mirror.
@@ -128,7 +130,8 @@ async fn recover_commits(link: &CoordinatorLink) {
         // commit whose outcome stays unknown.
         let _ = timeout(RECOVERY_TIMEOUT, join_all(attempts)).await;
         let source_serves = link.stage().accepts_source_state();
-        let due = link.anchored_ids(|one| one.has_blank_anchor() || (source_serves && is_overdue(one, 0)));
+        let due = link
+            .anchored_ids(|one| one.has_blank_anchor() || (source_serves && is_overdue(one, 0, now_ms())));
         let _ = timeout(RECOVERY_TIMEOUT, link.follow_anchors(due)).await;
         sleep(INTERVAL).await;
     }
@@ -143,7 +146,7 @@ fn slow_ends(link: &CoordinatorLink, age_ms: i64) -> Vec<(Arc<str>, bool)> {
             is_being_ended(one)
                 && now.saturating_sub(one.updated_ms).max(0) >= age_ms
                 && link.owns(&image, CoordinatorKind::Transaction, id)
-                && link.involves_source(&image, one)
+                && involves_source(one, link.is_mirrored(&image))
         });
         found.extend(slow.map(|(id, one)| (id.clone(), one.is_in_doubt)));
     });
@@ -231,7 +234,7 @@ impl Carrier {
     fn report_slow_ends(&self, report: &mut MirrorFindings) {
         let (mut in_doubt, decided): (Vec<_>, Vec<_>) =
             slow_ends(&self.link, SLOW_END_MS).into_iter().partition(|(_, is_in_doubt)| *is_in_doubt);
-        let mut overdue = self.link.anchored_ids(|one| is_overdue(one, OVERDUE_MS));
+        let mut overdue = self.link.anchored_ids(|one| is_overdue(one, OVERDUE_MS, now_ms()));
         report.troubles.extend(self.check_unknown_outcomes(&in_doubt));
         let unknown = self.link.unknown_outcomes.lock();
         overdue.retain(|id| !unknown.contains_key(id));
@@ -292,7 +295,7 @@ impl Carrier {
         // Compare each partition with the source's list of open transactions only in the cutover's `Holding`
         // phase. In earlier phases, transactions can still begin and end at the source, so the list may not
         // match the log that was read a moment before.
-        let is_final = plan.phase == Phase::Holding && !plan.without_source;
+        let is_final = is_final_check(plan);
         let mut source = if is_final { Some(link.open_at_source().await) } else { None };
         let listed = source.as_ref().and_then(|source| source.as_ref().ok()?.as_deref());
         let (here_index, source_index) = (TransactionIndex::new(&here), listed.map(TransactionIndex::new));
@@ -302,30 +305,22 @@ impl Carrier {
             let at_source = source_index.as_ref().map(|source| source.get(topic, index));
             match check_transactions(producers, here_index.get(topic, index), at_source) {
                 Ok(mut placeholders) => {
-                    // An `Empty` placeholder stands for a transaction without records in the local log, so
-                    // only the source can confirm that it is still open. If the request to the source failed,
-                    // the check must be repeated.
                     if let Some(Err(error)) = &source
-                        && placeholders.iter().any(|one| one.kind == PlaceholderKind::Empty)
+                        && needs_confirmation(&placeholders)
                     {
                         outcome = Err(Unfinished::from(error.clone()));
                         continue;
                     }
-                    placeholders
-                        .retain(|one| plan.phase == Phase::Holding || one.kind == PlaceholderKind::Records);
+                    placeholders.retain(|one| is_planned(one, plan.phase));
                     slot.replica.plan_placeholders(placeholders);
                     if is_final {
                         slot.note_transactions_checked(plan.round, *end);
                     }
                 }
                 Err(found) => {
-                    // Read the log's producers again to rule out a false alarm. A transaction that ended
-                    // after the first read looks like a blocker, because it was open in the log but its
-                    // coordinator no longer lists it.
+                    // Read the log's producers again to rule out a false alarm.
                     let now = log_producers(&slot.replica);
-                    let remains =
-                        |blocker: &Blocker| !matches!(blocker, Blocker::Direct(one) if !now.contains(one));
-                    blockers.extend(found.into_iter().filter(remains));
+                    blockers.extend(found.into_iter().filter(|blocker| still_blocks(blocker, &now)));
                 }
             }
         }

@@ -8,8 +8,15 @@
 use std::sync::Arc;
 
 use kafka_protocol::ResponseError;
-use milena_coordinators::transactions::{Anchor, End, Generation, Producer, State, Transaction};
-use milena_mirror::coordinators::{SourceOutcome, Stage};
+use milena_coordinators::transactions::{End, Generation, Producer, State, Transaction};
+use milena_mirror::{
+    coordinators::{SourceOutcome, Stage},
+    transactions::{
+        commits::{RejectedCommit, UnanchoredCommit, is_not_open},
+        follow::Ending,
+        requests::{end_like_source, next_producer},
+    },
+};
 use milena_node::coordinators::{followed_mirror, new_producer_id};
 
 use super::{
@@ -21,14 +28,6 @@ use super::{
 
 /// The version of EndTxn that raises the producer epoch (KIP-890).
 pub const END_WITH_NEW_EPOCH: i16 = 5;
-/// The EndTxn errors that mean that the transaction is not open at the source.
-const NOT_OPEN: [ResponseError; 5] = [
-    ResponseError::InvalidTxnState,
-    ResponseError::InvalidProducerEpoch,
-    ResponseError::ProducerFenced,
-    ResponseError::InvalidProducerIdMapping,
-    ResponseError::TransactionAbortable,
-];
 
 /// An exclusive lock that a task holds while it commits or aborts the transaction of a transactional id.
 /// Without the lock, a retried commit could reach the source after the producer has begun its next
@@ -44,21 +43,8 @@ impl Drop for EndingLock<'_> {
     }
 }
 
-/// Returns whether a transaction was asked to end and its markers are not all written yet. An abort caused by
-/// a timeout in this cluster does not count. The source aborts the same transaction up to 10 s later, so the
-/// outcome is the same whichever cluster writes the markers.
-pub fn is_being_ended(transaction: &Transaction) -> bool {
-    let is_fenced =
-        transaction.state == State::PrepareAbort && transaction.generation == Generation::EpochPerTransaction;
-    transaction.is_in_doubt || (transaction.state.is_ending() && !is_fenced)
-}
-
 pub fn commit_request(id: &str, producer: Producer, generation: Generation) -> End {
     End { id: id.to_owned(), producer, is_commit: true, generation, new_id: new_producer_id() }
-}
-
-fn is_not_open(error: NotProxied) -> bool {
-    NOT_OPEN.into_iter().any(|code| error == NotProxied::from(code))
 }
 
 impl CoordinatorLink {
@@ -78,22 +64,20 @@ impl CoordinatorLink {
         .await?;
         match self.commit_at_source(request).await {
             Ok(next) => self.commit_here(request.clone(), next).await.map(|()| next),
-            Err(error) if is_not_open(error) => {
-                // The transaction is no longer open at the source. If it writes to both clusters (it has an
-                // anchor), the producer may have committed it directly at the source, so find out the outcome
-                // instead of aborting. The producer's retry then gets the result.
-                let Some(anchor) = self.look_up(lock.id).await?.and_then(|here| here.anchor) else {
-                    self.abort_here(lock).await?;
-                    return Err(error);
-                };
-                if *anchor == Anchor::BLANK {
-                    Box::pin(self.resolve_commit(lock)).await?;
-                } else {
-                    // The request may be meant for a later transaction that the producer began at the source,
-                    // so it must not count as a request to commit this transaction.
-                    self.withdraw_commit(lock).await?;
-                    self.follow_anchor(lock.id).await?;
+            Err(NotProxied::Failed(code)) if is_not_open(code) => {
+                let anchor = self.look_up(lock.id).await?.and_then(|here| here.anchor);
+                match RejectedCommit::of(anchor.as_deref()) {
+                    RejectedCommit::Abort => {
+                        self.abort_here(lock).await?;
+                        return Err(NotProxied::Failed(code));
+                    }
+                    RejectedCommit::Resolve => Box::pin(self.resolve_commit(lock)).await?,
+                    RejectedCommit::FollowAnchor => {
+                        self.withdraw_commit(lock).await?;
+                        self.follow_anchor(lock.id).await?;
+                    }
                 }
+                // The producer's retry gets the result.
                 Err(ResponseError::ConcurrentTransactions.into())
             }
             Err(error) => Err(error),
@@ -111,16 +95,11 @@ impl CoordinatorLink {
             return Ok(());
         };
         let end = commit_request(lock.id, here.producer, here.generation);
-        // Without an anchor, a transaction that is open at the source may be the next transaction of a
-        // producer that has moved there. Repeat the request only if its epoch is outdated, so that it cannot
-        // commit that transaction. Otherwise leave the retry to the producer.
         if here.anchor.is_none() {
-            match self.transaction_at_source(lock.id).await? {
-                Some(there) if there.producer != here.producer => {}
-                Some(there) if matches!(there.state, State::PrepareCommit | State::CompleteCommit) => {
-                    return self.commit_here(end, None).await;
-                }
-                _ => return self.withdraw_commit(lock).await,
+            match UnanchoredCommit::of(here.producer, self.transaction_at_source(lock.id).await?) {
+                UnanchoredCommit::Repeat => {}
+                UnanchoredCommit::Commit => return self.commit_here(end, None).await,
+                UnanchoredCommit::Withdraw => return self.withdraw_commit(lock).await,
             }
         }
         match self.commit_at_source(&end).await {
@@ -128,8 +107,8 @@ impl CoordinatorLink {
             // The transaction is no longer open at the source, but that does not prove an abort. The earlier
             // commit request may have succeeded, and a new producer may then have initialized the
             // transactional id there.
-            Err(error) if is_not_open(error) => {
-                match self.was_committed_at_source(lock.id, &here, error).await? {
+            Err(NotProxied::Failed(code)) if is_not_open(code) => {
+                match self.was_committed_at_source(lock.id, &here, code).await? {
                     true => self.commit_here(end, None).await,
                     false => self.abort_here(lock).await,
                 }
@@ -155,12 +134,11 @@ impl CoordinatorLink {
         let response = call.ask(&probe(&end.id, end.producer).with_committed(true), version).await?;
         call.check(response.error_code)?;
         let next = Producer { id: response.producer_id.0, epoch: response.producer_epoch };
-        Ok(Some(next).filter(|next| next.id >= 0 && *next != end.producer))
+        Ok(next_producer(end.producer, next))
     }
 
-    async fn commit_here(&self, mut end: End, next: Option<Producer>) -> Result<(), NotProxied> {
-        end.generation = if next.is_some() { Generation::EpochPerTransaction } else { Generation::First };
-        end.new_id = next.map_or(end.new_id, |next| next.id);
+    async fn commit_here(&self, end: End, next: Option<Producer>) -> Result<(), NotProxied> {
+        let end = end_like_source(end, next);
         self.change(&end.id, Box::new(|here, token, now_ms, effects| here.end(&end, token, now_ms, effects)))
             .await?;
         Ok(())
@@ -193,7 +171,8 @@ impl CoordinatorLink {
     ) -> Result<(), NotProxied> {
         let mut call = self.call(CoordinatorKind::Transaction, lock.id).await?;
         let response = call.ask(&probe(lock.id, producer), version).await?;
-        call.check(response.error_code).or_else(|error| if is_not_open(error) { Ok(()) } else { Err(error) })
+        let code = response.error_code;
+        call.check(code).or_else(|error| if is_not_open(code) { Ok(()) } else { Err(error) })
     }
 
     /// Completes a commit whose outcome at the source is unknown and whose producer may be gone. After a
@@ -237,29 +216,20 @@ impl CoordinatorLink {
                 Unfinished::because(format!("the source may have ended the transaction of {id}"))
             });
         }
-        let is_committed = matches!(source_state, Some(State::PrepareCommit | State::CompleteCommit));
-        let is_aborted = matches!(source_state, Some(State::PrepareAbort | State::CompleteAbort));
-        let is_same = source_producer == before.producer;
-        // A transaction that so far only commits offsets may begin here before it begins at the source. The
-        // state that the source reports then belongs to the producer's previous transaction. So trust that
-        // state only if this transaction includes a mirrored partition.
-        let image = self.image();
-        let began_at_source = before.partitions.keys().any(|name| self.topic(&image, name).is_some());
-        let has_ended = if is_same { began_at_source && (is_committed || is_aborted) } else { true };
-        if before.state != State::Ongoing || before.is_in_doubt || !has_ended {
-            return Ok(());
-        }
+        let (image, new_id) = (self.image(), new_producer_id());
+        let ending = Ending::of_unanchored(
+            id,
+            before,
+            source_producer,
+            source_state,
+            new_id,
+            self.is_mirrored(&image),
+        );
+        let Some(ending) = ending else { return Ok(()) };
         if let Ok(_lock) = self.lock_ending(id) {
-            let end =
-                End { is_commit: is_committed, ..commit_request(id, before.producer, Generation::First) };
-            let ended =
-                self.relay.coordinators.transactions.ask(id, |here, token, now_ms, effects| {
-                    match here.describe(id) == Some(before) && self.stage().accepts_source_state() {
-                        true if is_same => here.end(&end, token, now_ms, effects),
-                        true => here.abort(&id.into(), now_ms, effects),
-                        false => {}
-                    }
-                });
+            let ended = self.relay.coordinators.transactions.ask(id, |here, token, now_ms, effects| {
+                ending.apply(here, before, self.stage(), token, now_ms, effects);
+            });
             // Ignore the result. The next comparison of transactions with the source shows whether this one
             // has ended here.
             let _ = ended.await;

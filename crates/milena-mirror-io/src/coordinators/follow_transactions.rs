@@ -13,16 +13,23 @@ use kafka_protocol::{
 };
 use milena_control::cluster::ClusterImage;
 use milena_coordinators::transactions::{Adopt, Error, Producer, State, Topics, Transaction};
-use milena_mirror::coordinators::{ProducerAction, Stage};
-use milena_node::coordinators::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC, coordinator_of, new_producer_id};
+use milena_mirror::{
+    coordinators::Stage,
+    transactions::{
+        cutover::{is_being_ended, is_ending_at_source},
+        follow::producer_update,
+        requests::adoption,
+        scope::{delays_failback, involves_source},
+    },
+};
+use milena_node::coordinators::{TRANSACTIONS_TOPIC, coordinator_of, new_producer_id};
 
 use super::{
     CoordinatorKind,
-    commits::is_being_ended,
     follow::Unfinished,
     follow_groups::keep_first_error,
     link::{CoordinatorLink, check},
-    transactions::{adoption, probe},
+    transactions::probe,
 };
 
 /// Prefix of the transactional ids and groups that the mirror itself uses at the source.
@@ -59,7 +66,7 @@ impl CoordinatorLink {
             for (id, transaction) in
                 coordinator.list().filter(|(id, _)| self.owns(&image, CoordinatorKind::Transaction, id))
             {
-                if self.involves_source(&image, transaction) {
+                if involves_source(transaction, self.is_mirrored(&image)) {
                     open.insert(id.clone(), transaction.clone());
                 } else {
                     here.insert(id.clone(), transaction.producer);
@@ -140,25 +147,15 @@ impl CoordinatorLink {
                 keep_first_error(&mut outcome, self.follow_outcome(id, transaction, producer, state).await);
                 continue;
             }
-            // The source has not written this transaction's markers yet. The cutover must wait, or else the
-            // markers would reach the source's partitions after their final end offsets were read.
-            if known == Some(producer) && state.is_some_and(State::is_ending) {
+            if is_ending_at_source(known, producer, state) {
                 outcome = Err(Unfinished::because(format!(
                     "transactional id {id} is still committing or aborting at the source"
                 )));
             }
-            let producer = match ProducerAction::of(known, producer, stage == Stage::Holding) {
-                ProducerAction::Adopt if producer.epoch >= 0 => producer,
-                ProducerAction::Release => Producer { id: new_producer_id(), epoch: 0 },
-                ProducerAction::Keep | ProducerAction::Adopt => continue,
-            };
-            let is_committed = match state {
-                Some(State::CompleteCommit) => Some(true),
-                Some(State::CompleteAbort) => Some(false),
-                _ => None,
-            };
-            let timeout_ms = Some(there.transaction_timeout_ms);
-            adoptions.push(self.replace(Adopt { timeout_ms, is_committed, ..adoption(id, producer) }, known));
+            if let Some(update) = producer_update(id, known, producer, state, stage, new_producer_id()) {
+                let timeout_ms = Some(there.transaction_timeout_ms);
+                adoptions.push(self.replace(Adopt { timeout_ms, ..update }, known));
+            }
         }
         join_all(adoptions).await.into_iter().for_each(|adopted| keep_first_error(&mut outcome, adopted));
         outcome
@@ -204,11 +201,13 @@ impl CoordinatorLink {
         self.adopt(Adopt { replaces: Some(known), ..adopt }).await.map(drop).map_err(|_| busy)
     }
 
-    /// Returns whether a failback has to wait for a transaction to end, because the source could not end it
-    /// after the failback.
+    /// Returns whether a failback has to wait for a transaction to end.
     pub fn delays_failback(&self, image: &ClusterImage, id: &str, partitions: &Topics) -> bool {
-        partitions.keys().any(|name| self.topic(image, name).is_some())
-            || (partitions.contains_key(OFFSETS_TOPIC) && self.owns(image, CoordinatorKind::Transaction, id))
+        delays_failback(
+            partitions,
+            || self.owns(image, CoordinatorKind::Transaction, id),
+            self.is_mirrored(image),
+        )
     }
 
     /// Returns the transactional ids on this broker whose transaction must end before a failback can

@@ -155,6 +155,11 @@ impl CoordinatorLink {
         (!source_serves || !topic.is_cut_over()).then_some(topic)
     }
 
+    /// Returns a function that tests whether [`Self::topic`] finds a topic.
+    pub fn is_mirrored(&self, image: &ClusterImage) -> impl Fn(&str) -> bool {
+        move |name: &str| self.topic(image, name).is_some()
+    }
+
     /// Returns the source broker that coordinates a group or transactional id.
     pub async fn find_coordinator(&self, kind: CoordinatorKind, key: &str) -> Result<i32, Error> {
         if let Some(broker) = self.coordinators.lock().get(&(kind, key.to_owned())) {

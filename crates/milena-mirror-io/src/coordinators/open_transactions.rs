@@ -14,7 +14,7 @@ use milena_coordinators::{
     groups::Error as GroupError,
     transactions::{Error, Producer, State},
 };
-use milena_mirror::records::OpenTransaction;
+use milena_mirror::{records::OpenTransaction, transactions::cutover::can_carry_offset};
 use milena_node::coordinators::TRANSACTIONS_TOPIC;
 
 use super::{
@@ -114,10 +114,9 @@ impl CoordinatorLink {
                 .with(&group.id, |here, _, _| here.undecided_offsets(&group.id));
             let mut places = undecided.await.unwrap_or_default();
             places.retain(|place| {
-                let committed_there =
-                    theirs.get(place).map(|there| there.offset).filter(|offset| *offset >= 0);
-                self.topic(&image, &place.0).is_some()
-                    && group.offsets.get(place).map(|here| here.value.offset) == committed_there
+                let here = group.offsets.get(place).map(|here| here.value.offset);
+                let there = theirs.get(place).map(|there| there.offset);
+                self.topic(&image, &place.0).is_some() && can_carry_offset(here, there)
             });
             carried.0.insert(group.id.clone(), places);
         }

@@ -1,15 +1,17 @@
 //! Finds out whether a mirror's source cluster committed or aborted a transaction, after the source's
 //! transaction coordinator has moved on to a later producer epoch.
 
-use kafka_protocol::{
-    ResponseError,
-    messages::{DescribeTransactionsRequest, describe_transactions_response::TransactionState},
+use std::ops::ControlFlow;
+
+use kafka_protocol::messages::{
+    DescribeTransactionsRequest, describe_transactions_response::TransactionState,
 };
 use milena_admin::{Error, Topics};
 use milena_coordinators::transactions::{self, Producer, State, Transaction};
 use milena_mirror::{
-    coordinators::{SourceOutcome, SourceTransaction, commit_token, decide_commit},
+    coordinators::{SourceTransaction, commit_token},
     topics::Listing,
+    transactions::commits::{LastMarker, LastMarkerSearch, LookupStep, OutcomeLookup, combine_outcomes},
     write_back::is_commit_marker,
 };
 use milena_records::Batches;
@@ -29,32 +31,22 @@ impl CoordinatorLink {
         &self,
         id: &str,
         here: &Transaction,
-        rejection: NotProxied,
+        rejection: i16,
     ) -> Result<bool, NotProxied> {
         let token = commit_token(here.producer);
         let was_searched = self.unknown_outcomes.lock().get(id) == Some(&token);
-        let in_logs = match self.anchored_outcome(id, here).await? {
-            SourceOutcome::Committed => Ok(Some(true)),
-            SourceOutcome::Aborted | SourceOutcome::Fenced => Ok(Some(false)),
-            SourceOutcome::Open => return Err(UNAVAILABLE),
-            // Do not search the source's logs again, and never for a transaction that has an `Anchor`. The
-            // search finds the producer's last marker, which may belong to a later transaction.
-            SourceOutcome::Unknown if was_searched || here.anchor.is_some() => Ok(None),
-            SourceOutcome::Unknown => self.outcome_in_logs(here).await,
+        let lookup = OutcomeLookup { here, rejection, was_searched };
+        let in_logs = match lookup.on_anchor(self.anchored_outcome(id, here).await?) {
+            LookupStep::Decided(is_committed) => Ok(Some(is_committed)),
+            LookupStep::Wait => return Err(UNAVAILABLE),
+            LookupStep::SkipLogs => Ok(None),
+            LookupStep::SearchLogs => self.outcome_in_logs(here).await,
         };
-        let outcome = match in_logs {
+        let outcome = match in_logs.map(|found| lookup.on_logs(found)) {
             Ok(Some(is_committed)) => Some(is_committed),
-            // INVALID_TXN_STATE means that the source still knows this transaction. It would have accepted
-            // the retried commit of a committed transaction, so this one was aborted.
-            Ok(None)
-                if here.anchor.is_none() && rejection == NotProxied::from(ResponseError::InvalidTxnState) =>
-            {
-                Some(false)
-            }
             Ok(None) => {
-                let there = self.transaction_at_source(id).await?.map(|there| (there.producer, there.state));
-                // Once the outcome was unknown, a later state of the source describes a later transaction.
-                decide_commit(here, there.filter(|_| !was_searched), &self.mirror.plan().resolved_commits)
+                let there = self.transaction_at_source(id).await?;
+                lookup.on_description(there, &self.mirror.plan().resolved_commits)
             }
             Err(error) => {
                 debug!(id, %error, "cannot read the outcome of a transaction from the source yet");
@@ -78,13 +70,11 @@ impl CoordinatorLink {
             let listing = Listing::of(&source.metadata(&Topics::Named(&[&**name])).await?);
             let listed = listing.origin_of(topic).ok_or_else(|| Error::Missing(format!("topic {name}")))?;
             for index in indexes {
-                match last_outcome(Log::at_source(&source, name, listed, *index)?, here.producer).await? {
-                    Some(false) => return Ok(Some(false)),
-                    // A commit marker is not conclusive, so check the other partitions too. If the
-                    // transaction has no records in this partition, the marker may belong to the producer's
-                    // previous transaction.
-                    Some(true) => outcome = Some(true),
-                    None => {}
+                let found =
+                    last_outcome(Log::at_source(&source, name, listed, *index)?, here.producer).await?;
+                match combine_outcomes(outcome, found) {
+                    ControlFlow::Break(is_committed) => return Ok(Some(is_committed)),
+                    ControlFlow::Continue(so_far) => outcome = so_far,
                 }
             }
         }
@@ -119,7 +109,8 @@ pub fn source_transaction(there: &TransactionState) -> Option<SourceTransaction>
 /// `None` if the log has no batch from that epoch. Fails if the transaction has no commit or abort marker
 /// yet.
 async fn last_outcome(log: Log<'_>, producer: Producer) -> Result<Option<bool>, Error> {
-    let (start, mut end, mut next_marker) = (log.start().await?, log.end().await?, None);
+    let (start, mut end) = (log.start().await?, log.end().await?);
+    let mut search = LastMarkerSearch::new(producer.epoch);
     while end > start {
         let (from, mut batches) = (end.saturating_sub(SEARCH_OFFSETS).max(start), Vec::new());
         let mut note = |bytes: &[u8]| {
@@ -127,19 +118,14 @@ async fn last_outcome(log: Log<'_>, producer: Producer) -> Result<Option<bool>, 
             batches.extend(own.map(|batch| (batch.header.producer_epoch, is_commit_marker(&batch))));
         };
         log.read(from..end, &mut note).await?;
-        for (epoch, marker) in batches.into_iter().rev() {
-            if epoch < producer.epoch {
-                return Ok(None);
+        match batches.into_iter().rev().find_map(|(epoch, marker)| search.on_batch(epoch, marker)) {
+            Some(LastMarker::Absent) => return Ok(None),
+            Some(LastMarker::Pending) => {
+                return Err(Error::Missing(format!("marker of producer {}", producer.id)));
             }
-            // Remember markers of later epochs too, because an abort that fences the producer is written with
-            // the next epoch.
-            next_marker = marker.or(next_marker);
-            if epoch == producer.epoch {
-                let missing = || Error::Missing(format!("marker of producer {}", producer.id));
-                return next_marker.map(Some).ok_or_else(missing);
-            }
+            Some(LastMarker::Found(is_commit)) => return Ok(Some(is_commit)),
+            None => end = from,
         }
-        end = from;
     }
     Ok(None)
 }

@@ -16,11 +16,20 @@ use kafka_protocol::{
 };
 use milena_control::cluster::ClusterImage;
 use milena_coordinators::transactions::{
-    Add, Adopt, Effects, End, Error, Generation, Init, Producer, Response, State, Topics, Transaction,
+    Add, Adopt, Effects, End, Error, Init, Producer, Response, Transaction,
 };
 use milena_crds::mirror::{MirrorPlan, Phase};
-use milena_mirror::coordinators::Stage;
-use milena_node::coordinators::{OFFSETS_TOPIC, PartitionRelay, TransactionCoordinator, followed_mirror};
+use milena_mirror::{
+    coordinators::Stage,
+    transactions::{
+        requests::{
+            AddRoute, EndCheck, EndRoute, LocalEnd, adoption, end_like_source, is_aborting, local_add_waits,
+            next_producer,
+        },
+        scope::{is_local, is_open_at_source},
+    },
+};
+use milena_node::coordinators::{PartitionRelay, TransactionCoordinator, followed_mirror};
 use milena_reasons::Reason;
 use tokio::{sync::oneshot, time::Instant};
 
@@ -95,10 +104,7 @@ impl CoordinatorProxy {
     /// Returns the result for a request that is not proxied and may end a transaction. `caller` is the
     /// producer id and epoch in the request, if any.
     ///
-    /// If the mirror was deleted or now excludes the id, the request must wait in two cases:
-    /// - It commits a mirrored partition. The source would never learn of the commit, and would abort its part.
-    /// - The transaction has a usable anchor. The producer may have ended it at the source, and now mean its
-    ///   next transaction.
+    /// If the mirror was deleted or now excludes the id, the request may have to wait; see [`LocalEnd`].
     async fn end_locally<T>(
         &self,
         id: &str,
@@ -107,23 +113,22 @@ impl CoordinatorProxy {
     ) -> Result<T, NotProxied> {
         let image = self.node.view().image.clone();
         let found = self.coordinators.transactions.with(id, |here, _, _| {
-            let open = here.describe(id).filter(|one| one.state == State::Ongoing);
-            let open = open.filter(|one| one.is_in_doubt || caller == Some(one.producer))?;
-            let commits = open.is_in_doubt || is_commit;
-            let mirror = if commits { followed_mirror(&image, &open.partitions) } else { None };
-            (mirror.is_some() || open.anchor.is_some()).then(|| (open.clone(), commits, mirror))
+            let open = here.describe(id)?;
+            let step = LocalEnd::of(open, caller, is_commit, |topics| followed_mirror(&image, topics));
+            (step != LocalEnd::Proceed).then(|| (open.clone(), step))
         });
-        let (open, commits, mirror) = found.await?.ok_or(NotProxied::Here)?;
-        if let Some(link) = mirror.as_deref().and_then(|mirror| self.link(mirror))
+        let (open, step) = found.await?.ok_or(NotProxied::Here)?;
+        if let LocalEnd::WaitForMirror(mirror) = &step
+            && let Some(link) = self.link(mirror)
             && !link.owns(&image, CoordinatorKind::Transaction, id)
         {
             link.report_not_proxied(id);
         }
-        if mirror.is_some() || open.usable_anchor().is_some() {
+        if step != LocalEnd::CheckAbort {
             return Err(UNAVAILABLE);
         }
         let plan = image.mirrors.values().find(|plan| plan.transactional_ids.matches(id));
-        if !commits && let Some(plan) = plan {
+        if let Some(plan) = plan {
             let link = self.link(&plan.name).ok_or(UNAVAILABLE)?;
             link.check_abort(id, &open).await?;
         }
@@ -133,10 +138,10 @@ impl CoordinatorProxy {
     /// Returns the result for a request that adds partitions and is not proxied. Like a request in
     /// [`Self::end_locally`], it must wait while the transaction has a usable anchor.
     async fn add_locally(&self, request: &Add) -> Result<(), NotProxied> {
-        let waits = self.coordinators.transactions.with(&request.id, |here, _, _| {
-            let own = here.describe(&request.id).filter(|one| one.producer == request.producer);
-            own.and_then(Transaction::usable_anchor).is_some()
-        });
+        let waits = self
+            .coordinators
+            .transactions
+            .with(&request.id, |here, _, _| local_add_waits(here.describe(&request.id), request.producer));
         Err(if waits.await? { UNAVAILABLE } else { NotProxied::Here })
     }
 
@@ -200,7 +205,9 @@ impl CoordinatorProxy {
         // transaction is already open. The failback waits for that transaction to end, so a delay would
         // deadlock.
         if let Some((Stage::Returning, Some(link))) = self.stage_of(CoordinatorKind::Transaction, id)
-            && link.look_up(id).await?.is_some_and(|here| link.is_open_at_source(&here, request.producer))
+            && link.look_up(id).await?.is_some_and(|here| {
+                is_open_at_source(&here, request.producer, link.is_mirrored(&link.image()))
+            })
         {
             return Err(NotProxied::Here);
         }
@@ -210,7 +217,7 @@ impl CoordinatorProxy {
         };
         link.check_same_transaction(request).await?;
         let (image, mut shared) = (link.image(), request.clone());
-        shared.partitions.retain(|name, _| !link.is_local(&image, name));
+        shared.partitions.retain(|name, _| !is_local(name, link.is_mirrored(&image)));
         if !shared.partitions.is_empty() {
             Box::pin(self.add_in_both(version, &shared, group_id)).await?;
         }
@@ -235,37 +242,24 @@ impl CoordinatorProxy {
             return Err(Error::ProducerFenced.into());
         }
         let here = link.look_up_settled(id).await?;
-        let known = here.as_ref().map(|here| here.producer);
-        if known.is_some_and(|known| known.id == request.producer.id && known.epoch > request.producer.epoch)
-        {
-            return Err(Error::ProducerFenced.into());
-        }
-        let open = here.filter(|here| here.state == State::Ongoing && here.producer == request.producer);
-        let (image, mut topics) = (link.image(), Vec::new());
-        for (name, indexes) in
-            request.partitions.iter().filter(|(name, _)| link.topic(&image, name).is_some())
-        {
-            let added = open.as_ref().and_then(|open| open.partitions.get(name));
-            // A producer that keeps its epoch may have ended the open transaction at the source, and be adding
-            // the same partitions to its next transaction.
-            if request.generation == Generation::First || added.is_none_or(|added| !indexes.is_subset(added))
-            {
-                let topic = AddPartitionsToTxnTopic::default().with_name(text(name).into());
-                topics.push(topic.with_partitions(indexes.iter().copied().collect()));
-            }
+        let route = AddRoute::of(here.as_ref(), request, group_id.is_some(), link.is_mirrored(&link.image()));
+        let (at_source, adopts) = match route {
+            AddRoute::Fenced => return Err(Error::ProducerFenced.into()),
+            AddRoute::Here => return Err(NotProxied::Here),
+            AddRoute::Both { at_source, adopts } => (at_source, adopts),
+        };
+        let mut topics = Vec::new();
+        for (name, indexes) in &at_source {
+            let topic = AddPartitionsToTxnTopic::default().with_name(text(name).into());
+            topics.push(topic.with_partitions(indexes.iter().copied().collect()));
         }
         if let Some(group_id) = group_id {
             link.add_offsets(version, id, request.producer, group_id).await?;
         } else if !topics.is_empty() {
             let mut call = link.call(CoordinatorKind::Transaction, id).await?;
             add_partitions(&mut call, version, request, topics).await?;
-        } else if open.is_none() {
-            // The request adds only `__consumer_offsets` partitions, so handle it locally. The source learns
-            // of the transaction later: once it is open in this cluster, the group's coordinator sends
-            // AddOffsetsToTxn to the source.
-            return Err(NotProxied::Here);
         }
-        if known != Some(request.producer) {
+        if adopts {
             link.follow_anchor(id).await?;
             link.adopt(adoption(id, request.producer)).await?;
         }
@@ -369,19 +363,6 @@ pub fn probe(id: &str, producer: Producer) -> EndTxnRequest {
     request.with_producer_id(producer.id.into()).with_producer_epoch(producer.epoch)
 }
 
-/// Builds the request that assigns the source's producer id and epoch to a local transactional id, for a
-/// producer that has not begun a transaction.
-pub fn adoption(id: &str, producer: Producer) -> Adopt {
-    Adopt {
-        id: id.to_owned(),
-        producer,
-        last_epoch: None,
-        timeout_ms: None,
-        is_committed: None,
-        replaces: None,
-    }
-}
-
 pub async fn add_partitions(
     call: &mut Call<'_>,
     version: i16,
@@ -428,39 +409,29 @@ impl CoordinatorLink {
         call.check(response.error_code)
     }
 
-    async fn end(&self, version: i16, mut request: End) -> Result<Option<Producer>, NotProxied> {
+    async fn end(&self, version: i16, request: End) -> Result<Option<Producer>, NotProxied> {
         let id = request.id.clone();
         let ending = self.lock_ending(&id)?;
         self.resolve_commit(&ending).await?;
         if let Some(here) = self.look_up(&id).await? {
-            // First end the local transaction if the source has already ended it, because the source would
-            // apply this request to a later transaction. A commit normally makes that check after it is
-            // recorded as in doubt, so that it is recorded even if the source is unreachable.
             let is_unknown = self.unknown_outcomes.lock().contains_key(id.as_str());
-            if here.usable_anchor().is_some() && (is_unknown || !request.is_commit) {
-                self.follow_anchor(&id).await?;
-            } else if !request.is_commit {
-                self.check_abort(&id, &here).await?;
+            match EndCheck::of(&here, request.is_commit, is_unknown) {
+                Some(EndCheck::FollowAnchor) => self.follow_anchor(&id).await?,
+                Some(EndCheck::CheckAbort) => self.check_abort(&id, &here).await?,
+                None => {}
             }
         }
         if self.is_aborting(&id, request.producer).await? {
             self.abort_at_source(&ending, request.producer, version).await?;
         }
-        let here = self.look_up_settled(&id).await?.filter(|here| here.producer.id == request.producer.id);
-        let is_open = here.as_ref().is_some_and(|here| self.is_open_at_source(here, request.producer));
-        // The local coordinator responds if the producer is fenced, or if the source knows nothing of the open
-        // transaction. A request that looks like a retry is proxied, because it may instead end a transaction
-        // that the producer began at the source.
-        let is_decided_here = |here: &Transaction| {
-            here.producer.epoch > request.producer.epoch
-                || (here.producer == request.producer && here.state == State::Ongoing)
+        let here = self.look_up_settled(&id).await?;
+        let route = EndRoute::of(here.as_ref(), &request, self.is_mirrored(&self.image()));
+        let is_open = match route {
+            EndRoute::Here => return Err(NotProxied::Here),
+            EndRoute::Commit => return self.commit(&ending, &request).await,
+            EndRoute::Abort => true,
+            EndRoute::Forward { .. } => false,
         };
-        if !is_open && here.as_ref().is_some_and(is_decided_here) {
-            return Err(NotProxied::Here);
-        }
-        if is_open && request.is_commit {
-            return self.commit(&ending, &request).await;
-        }
         let transactions = &self.relay.coordinators.transactions;
         let is_still_open = transactions
             .with(&id, |here, now_ms, _| here.postpone_timeout(&id, now_ms.saturating_add(END_GRACE_MS)));
@@ -470,19 +441,14 @@ impl CoordinatorLink {
         let mut call = self.call(CoordinatorKind::Transaction, &id).await?;
         let response =
             call.ask(&probe(&id, request.producer).with_committed(request.is_commit), version).await?;
-        // If the source has no such producer or nothing to abort, the request can only be a local retry.
-        let has_nothing_to_end = response.error_code == Error::InvalidProducerIdMapping.code()
-            || (!request.is_commit && response.error_code == Error::InvalidTxnState.code());
-        if has_nothing_to_end && !is_open && here.is_some() {
+        if route.is_local_retry(request.is_commit, response.error_code) {
             return Err(NotProxied::Here);
         }
         call.check(response.error_code)?;
         let next = Producer { id: response.producer_id.0, epoch: response.producer_epoch };
-        let next = Some(next).filter(|next| next.id >= 0 && *next != request.producer);
+        let next = next_producer(request.producer, next);
         if is_open {
-            request.generation =
-                if next.is_some() { Generation::EpochPerTransaction } else { Generation::First };
-            request.new_id = next.map_or(request.new_id, |next| next.id);
+            let request = end_like_source(request, next);
             self.change(
                 &id,
                 Box::new(|here, token, now_ms, effects| here.end(&request, token, now_ms, effects)),
@@ -495,38 +461,9 @@ impl CoordinatorLink {
         Ok(next)
     }
 
-    /// Returns whether a transaction with these partitions involves the source cluster, because it includes a
-    /// mirrored topic or group offsets.
-    pub fn concerns_source(&self, image: &ClusterImage, partitions: &Topics) -> bool {
-        partitions.keys().any(|name| !self.is_local(image, name))
-    }
-
-    /// Works like [`Self::concerns_source`], but stays true for a transaction that waits for the source after
-    /// its mirrored topics were deleted.
-    pub fn involves_source(&self, image: &ClusterImage, here: &Transaction) -> bool {
-        here.is_in_doubt || here.usable_anchor().is_some() || self.concerns_source(image, &here.partitions)
-    }
-
-    /// Returns whether only this cluster has a transaction's records in this topic.
-    pub fn is_local(&self, image: &ClusterImage, name: &str) -> bool {
-        name != OFFSETS_TOPIC && self.topic(image, name).is_none()
-    }
-
-    pub fn is_open_at_source(&self, here: &Transaction, producer: Producer) -> bool {
-        here.state == State::Ongoing && here.producer == producer && self.involves_source(&self.image(), here)
-    }
-
-    /// Returns whether this cluster has fenced the producer, usually after a transaction timeout, and is
-    /// waiting for abort markers from the source. If so, the producer's requests must not wait for the abort
-    /// to complete. The source writes the markers only after it gets an EndTxn request or the transaction
-    /// times out there too.
     async fn is_aborting(&self, id: &str, producer: Producer) -> Result<bool, Error> {
-        Ok(self.look_up(id).await?.is_some_and(|here| {
-            here.state == State::PrepareAbort
-                && here.producer.id == producer.id
-                && producer.epoch.checked_add(1) == Some(here.producer.epoch)
-                && self.concerns_source(&self.image(), &here.partitions)
-        }))
+        let here = self.look_up(id).await?;
+        Ok(here.is_some_and(|here| is_aborting(&here, producer, self.is_mirrored(&self.image()))))
     }
 
     /// Returns the committed state of a transactional id here.

@@ -15,13 +15,12 @@ use kafka_protocol::{
     messages::{FetchRequest, FetchResponse, fetch_response::PartitionData},
 };
 use milena_admin::{Cluster, Connection, Pending};
-use milena_crds::mirror::Phase;
-use milena_mirror::records::{
-    Cursor, Fault, FetchedPartition, Fingerprint, LocalLog as _, NewBatches, Step, rewrite,
+use milena_mirror::{
+    records::{Cursor, Fault, FetchedPartition, Fingerprint, LocalLog as _, NewBatches, Step, rewrite},
+    transactions::cutover::{ends_open_transaction, is_final_check},
 };
 use milena_node::memory;
 use milena_protocol::client::{EARLIEST, LATEST};
-use milena_records::Batches;
 use milena_replicas::{Partition, clock::now_ms};
 use prometheus_client::metrics::counter::Counter;
 use tokio::{
@@ -354,10 +353,8 @@ impl Fetcher {
         // partition's status lock. A marker that passes this check is included in the source's end offset
         // before the partition can be reported ready.
         if let Some((records, _)) = &taken
-            && let plan = self.mirror.plan()
-            && plan.phase == Phase::Holding
-            && !plan.without_source
-            && ends_open_transaction(records, &slot.replica)
+            && is_final_check(&self.mirror.plan())
+            && ends_open_transaction(records, |id| has_open_transaction(&slot.replica, id))
         {
             drop(status);
             self.fail(key, Fault::EndedDuringCutover);
@@ -437,14 +434,9 @@ impl Fetcher {
     }
 }
 
-/// Returns whether fetched batches contain the marker of a transaction that is open in the log.
-fn ends_open_transaction(records: &[u8], replica: &Partition) -> bool {
-    let mut markers = Batches::new(records).flatten().filter(|batch| batch.header.is_control());
-    markers.any(|marker| {
-        let producers = replica.active_producers().unwrap_or_default();
-        let mut open = producers.iter().filter(|one| one.current_txn_first_offset.is_some());
-        open.any(|one| one.producer_id == marker.header.producer_id)
-    })
+fn has_open_transaction(replica: &Partition, producer_id: i64) -> bool {
+    let producers = replica.active_producers().unwrap_or_default();
+    producers.iter().any(|one| one.producer_id == producer_id && one.current_txn_first_offset.is_some())
 }
 
 /// Moves the fetch position into the source's offset range `start..end`, or fails if that would be unsafe.

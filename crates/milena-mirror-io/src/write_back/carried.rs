@@ -10,13 +10,13 @@
 
 use std::{ops::Range, time::Duration};
 
-use kafka_protocol::{
-    ResponseError,
-    messages::{EndTxnRequest, ListTransactionsRequest},
-};
+use kafka_protocol::messages::{EndTxnRequest, ListTransactionsRequest};
 use milena_admin::{Cluster, Error, Result};
-use milena_coordinators::transactions::{Placeholder, PlaceholderKind};
-use milena_mirror::write_back::{is_commit_marker, placeholder_in};
+use milena_coordinators::transactions::Placeholder;
+use milena_mirror::{
+    transactions::reserved::{Carried, is_final_rejection},
+    write_back::{is_commit_marker, placeholder_in},
+};
 use milena_protocol::client::{LATEST, list_offsets_request, offset_at};
 use milena_records::Batches;
 use milena_replicas::Partition;
@@ -47,15 +47,6 @@ pub struct ReservedOffsets {
     transactions: Vec<Carried>,
 }
 
-struct Carried {
-    placeholder: Placeholder,
-    /// Whether this cluster committed or aborted the transaction, or `None` until that is known.
-    is_commit: Option<bool>,
-    /// Whether the transaction needs no EndTxn request at the source, because the source has already ended it
-    /// or has already been asked to.
-    is_ended: bool,
-}
-
 impl ReservedOffsets {
     /// Finds the local log's run of consecutive placeholder batches that contains offset `source_end` or ends
     /// just before it. `source_end` is the source's log end offset. Returns `None` if there are no such
@@ -70,11 +61,7 @@ impl ReservedOffsets {
             offsets.end += 1;
             placeholders.push(placeholder);
         }
-        let carried = |placeholder: Placeholder| Carried {
-            is_commit: (placeholder.kind == PlaceholderKind::Direct).then_some(false),
-            is_ended: source_end == offsets.end,
-            placeholder,
-        };
+        let carried = |placeholder| Carried::new(placeholder, source_end == offsets.end);
         let transactions: Vec<Carried> = placeholders.into_iter().map(carried).collect();
         Ok((!transactions.is_empty()).then_some(ReservedOffsets { offsets, transactions }))
     }
@@ -93,25 +80,21 @@ impl ReservedOffsets {
                 let log = Log::Source(source, place);
                 let filled = self.offsets.start..self.offsets.end.min(log.end().await?);
                 for (producer_id, _) in markers_in(log, filled).await? {
-                    self.of_producer(producer_id).for_each(|one| one.is_ended = true);
+                    self.of_producer(producer_id).for_each(Carried::on_ended_at_source);
                 }
             }
             let committed = replica.high_watermark().max(scanned);
             for (producer_id, is_commit) in markers_in(Log::Local(replica), scanned..committed).await? {
-                self.of_producer(producer_id).for_each(|one| _ = one.is_commit.get_or_insert(is_commit));
+                self.of_producer(producer_id).for_each(|one| one.on_local_marker(is_commit));
             }
             scanned = committed;
-            for one in self.transactions.iter_mut().filter(|one| !one.is_ended) {
-                if let Some(is_commit) = one.is_commit {
+            for one in &mut self.transactions {
+                if let Some(is_commit) = one.due_outcome() {
                     end_transaction(source, &one.placeholder, is_commit).await?;
-                    one.is_ended = true;
+                    one.on_ended_at_source();
                 }
             }
-            if self
-                .transactions
-                .iter()
-                .all(|one| one.is_ended && (one.is_commit.is_some() || !one.has_records()))
-            {
+            if self.transactions.iter().all(Carried::is_finished) {
                 return Ok(());
             }
             sleep(SCAN_INTERVAL).await;
@@ -128,11 +111,7 @@ impl ReservedOffsets {
             let Some(is_commit) = is_commit_marker(&batch) else {
                 return Err(WriterError::OutOfSync(foreign_records_message(filled.end)));
             };
-            let differs = |one: &&Carried| {
-                one.placeholder.producer.id == batch.header.producer_id
-                    && one.has_records()
-                    && one.is_commit != Some(is_commit)
-            };
+            let differs = |one: &&Carried| one.conflicts_with(batch.header.producer_id, is_commit);
             if let Some(Carried { placeholder, .. }) = self.transactions.iter().find(differs) {
                 let (there, here) =
                     if is_commit { ("committed", "aborted") } else { ("aborted", "committed") };
@@ -149,12 +128,6 @@ impl ReservedOffsets {
 
     fn of_producer(&mut self, producer_id: i64) -> impl Iterator<Item = &mut Carried> {
         self.transactions.iter_mut().filter(move |one| one.placeholder.producer.id == producer_id)
-    }
-}
-
-impl Carried {
-    fn has_records(&self) -> bool {
-        self.placeholder.kind == PlaceholderKind::Records
     }
 }
 
@@ -182,16 +155,8 @@ async fn markers_in(log: Log<'_>, offsets: Range<i64>) -> Result<Vec<(i64, bool)
 }
 
 /// Asks the source to commit or abort a transaction, and waits until the source has written its markers.
-///
-/// In two cases the request fails but this function returns `Ok`, because later checks of the source's log
-/// detect the problem:
-/// - The source has already aborted a transaction that was to be committed, or the reverse.
-/// - The transaction has records, and the mirror's principal is not authorized to end it.
+/// Also returns `Ok` after some rejections; see [`is_final_rejection`].
 async fn end_transaction(source: &Cluster, placeholder: &Placeholder, is_commit: bool) -> Result<()> {
-    use ResponseError::{
-        InvalidProducerEpoch, InvalidProducerIdMapping, InvalidTxnState, ProducerFenced,
-        TransactionalIdAuthorizationFailed,
-    };
     let Some(id) = transactional_id(source, placeholder).await? else { return Ok(()) };
     let request = EndTxnRequest::default()
         .with_transactional_id(text(&id).into())
@@ -211,11 +176,7 @@ async fn end_transaction(source: &Cluster, placeholder: &Placeholder, is_commit:
         }
         Ok::<(), Error>(())
     };
-    let is_final = |error: &milena_admin::KafkaError| {
-        let ended = [InvalidTxnState, InvalidProducerEpoch, ProducerFenced, InvalidProducerIdMapping];
-        ended.into_iter().any(|code| error.is(code))
-            || (error.is(TransactionalIdAuthorizationFailed) && placeholder.kind == PlaceholderKind::Records)
-    };
+    let is_final = |error: &milena_admin::KafkaError| is_final_rejection(placeholder, error.code);
     end.await.or_else(|error| if error.kafka().is_some_and(is_final) { Ok(()) } else { Err(error) })
 }
 

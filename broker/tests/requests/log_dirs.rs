@@ -164,7 +164,8 @@ fn replicas_in_a_failed_directory_are_offline() {
 #[cfg(all(target_os = "linux", not(feature = "portable")))]
 #[test]
 fn milena_portable_selects_the_portable_fallbacks() {
-    let file = tempfile::NamedTempFile::new().unwrap();
-    let is_stand_in = milena_system::path_of(file.as_file()).is_none();
-    assert_eq!(is_stand_in, std::env::var_os("MILENA_PORTABLE").is_some());
+    assert_eq!(
+        milena_test_support::platform::uses_fallbacks(),
+        std::env::var_os("MILENA_PORTABLE").is_some()
+    );
 }

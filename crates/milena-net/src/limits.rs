@@ -252,8 +252,13 @@ mod tests {
     #[tokio::test]
     async fn default_request_budget_is_a_share_of_available_memory() {
         let limits = Limits::new(usize::MAX, 1);
-        let available = milena_system::available_memory().unwrap();
-        assert!(limits.request_units <= available / REQUEST_MEMORY_DIVISOR / UNIT);
+        match milena_system::available_memory() {
+            Some(available) => assert!(limits.request_units <= available / REQUEST_MEMORY_DIVISOR / UNIT),
+            None => {
+                assert!(milena_test_support::platform::uses_fallbacks());
+                assert_eq!(limits.request_units, u32::MAX as usize, "unknown memory sets no limit");
+            }
+        }
         assert!(limits.request(100).await.is_some());
     }
 }

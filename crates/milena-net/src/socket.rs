@@ -110,10 +110,13 @@ mod tests {
         let stream = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
         let socket = SockRef::from(&stream);
         let before = (socket.send_buffer_size().unwrap(), socket.recv_buffer_size().unwrap());
+        let linux_options =
+            || (socket.tcp_notsent_lowat().unwrap(), rustix::net::sockopt::tcp_congestion(&stream).unwrap());
+        let unchanged = milena_test_support::platform::uses_fallbacks().then(linux_options);
+        let expected = |unsent| unchanged.clone().unwrap_or_else(|| (unsent, "reno".to_owned()));
         prepare(&stream, &BrokerConfig::new(Values::default()), 1).unwrap();
         assert_eq!((socket.send_buffer_size().unwrap(), socket.recv_buffer_size().unwrap()), before);
-        assert_eq!(socket.tcp_notsent_lowat().unwrap(), 262_144);
-        assert_eq!(rustix::net::sockopt::tcp_congestion(&stream).unwrap(), "reno");
+        assert_eq!(linux_options(), expected(262_144));
 
         let set = [
             ("socket.send.buffer.bytes", "40000"),
@@ -126,6 +129,6 @@ mod tests {
             (socket.send_buffer_size().unwrap(), socket.recv_buffer_size().unwrap()),
             (80_000, 100_000)
         );
-        assert_eq!(socket.tcp_notsent_lowat().unwrap(), 5000);
+        assert_eq!(linux_options(), expected(5000));
     }
 }

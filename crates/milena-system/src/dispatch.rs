@@ -20,9 +20,11 @@ static IS_PORTABLE: LazyLock<bool> = LazyLock::new(|| std::env::var_os("MILENA_P
 
 // Always use the Linux allocator, because an allocator cannot read the `MILENA_PORTABLE` environment variable
 // to choose an implementation. The portable allocator is just the standard one, so checking that it compiles
-// is enough.
-pub use linux::Heap;
+// is enough. The tuning goes with the allocator, because glibc's defaults say nothing about other systems.
+pub use linux::{Heap, limit_malloc_arenas, tune_allocator};
 const _: portable::Heap = portable::Heap;
+const _: fn() = portable::limit_malloc_arenas;
+const _: fn(usize) = portable::tune_allocator;
 
 macro_rules! dispatch {
     ($($name:ident($($argument:ident: $kind:ty),*) $(-> $result:ty)?;)*) => {$(
@@ -38,7 +40,6 @@ dispatch! {
     boot_id() -> String;
     bypass_cache(file: &File) -> bool;
     drop_cache(file: &File) -> Result<(), Errno>;
-    tune_allocator(limit: usize);
     hold_partial_packets(socket: impl AsFd, hold: bool) -> bool;
     is_in_memory(file: &File, position: u64) -> bool;
     lock_file(file: &File) -> Result<(), Errno>;
@@ -50,7 +51,6 @@ dispatch! {
     send_slices(socket: impl AsFd, slices: &[IoSlice<'_>], more: bool) -> io::Result<usize>;
     set_congestion_control(socket: impl AsFd, name: &str) -> io::Result<()>;
     set_unsent_limit(socket: &impl AsFd, bytes: u32) -> io::Result<()>;
-    limit_malloc_arenas();
     skip_access_time(file: &File);
     start_write_back(file: &File, position: u64, len: u64) -> io::Result<()>;
     subvolume_id(dir: &File) -> u64;

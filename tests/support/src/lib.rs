@@ -5,6 +5,7 @@
 pub mod control_plane;
 pub mod log;
 pub mod mutate;
+pub mod platform;
 pub mod random;
 pub mod skip;
 pub mod standalone;

@@ -69,14 +69,19 @@ fn descriptor_exhaustion_keeps_the_directory_online() {
     fixture.log.reader().read(0, 1000, i64::MAX, true).unwrap();
 }
 
+/// Flushes the batch at `offset` while the second sync is set to fail. Without `syncfs`, there is no second sync.
+fn assert_flush_depends_on_syncfs(fixture: &mut Fixture, offset: i64) {
+    let fails = fixture.dir.disk.supports_syncfs();
+    assert_eq!(fixture.log.flush().is_err(), fails);
+    assert_eq!(fixture.log.recovery_point(), if fails { offset } else { offset + 1 });
+    assert_eq!(fixture.dir.failure().is_some(), fails);
+}
+
 /// The first sync is that of the reopened file, which may know nothing of a write-back that failed while the
 /// file was closed. The second is that of the file system.
 #[test]
 fn write_lost_while_the_file_was_evicted_fails_the_flush() {
     let mut fixture = failing(Op::Sync, Errno::IO);
-    if !fixture.dir.disk.supports_syncfs() {
-        return;
-    }
     let fail_second_sync = |mounted: &Mounted| {
         let failure = Some(Failure { op: Op::Sync, after: 1, errno: Errno::IO });
         mounted.disk(|disk| disk.plan(Plan { failure, ..Plan::default() }));
@@ -93,17 +98,12 @@ fn write_lost_while_the_file_was_evicted_fails_the_flush() {
     append(&mut fixture.log).unwrap();
     fixture.log.shared.segments().iter().for_each(|segment| segment.evict_file());
     fail_second_sync(&fixture.mounted);
-    fixture.log.flush().unwrap_err();
-    assert_eq!(fixture.log.recovery_point(), 3);
-    assert!(fixture.dir.failure().is_some());
+    assert_flush_depends_on_syncfs(&mut fixture, 3);
 }
 
 #[test]
 fn write_lost_while_the_file_was_closed_as_idle_fails_the_flush() {
     let mut fixture = failing(Op::Sync, Errno::IO);
-    if !fixture.dir.disk.supports_syncfs() {
-        return;
-    }
     fixture.mounted.disk(|disk| disk.plan(Plan::default()));
     append(&mut fixture.log).unwrap();
     fixture.log.flush().unwrap();
@@ -112,8 +112,7 @@ fn write_lost_while_the_file_was_closed_as_idle_fails_the_flush() {
     fixture.log.close_idle_files();
     let failure = Some(Failure { op: Op::Sync, after: 1, errno: Errno::IO });
     fixture.mounted.disk(|disk| disk.plan(Plan { failure, ..Plan::default() }));
-    fixture.log.flush().unwrap_err();
-    assert_eq!(fixture.log.recovery_point(), 2);
+    assert_flush_depends_on_syncfs(&mut fixture, 2);
 }
 
 #[test]

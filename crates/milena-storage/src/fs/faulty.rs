@@ -16,6 +16,7 @@ use std::{
     path::Path,
 };
 
+use milena_test_support::platform::uses_fallbacks;
 use rustix::io::Errno;
 
 use super::{Access, DirEntry, sys};
@@ -178,12 +179,22 @@ pub(super) fn space(dir: &File) -> io::Result<Space> {
     sys::space(dir)
 }
 
+/// Lets write-back succeed where only the fallback exists, so that its scheduling is tested on every system.
+fn simulate_if_unsupported(result: io::Result<()>) -> io::Result<()> {
+    match result {
+        Err(error) if Errno::from_io_error(&error) == Some(Errno::OPNOTSUPP) && uses_fallbacks() => Ok(()),
+        result => result,
+    }
+}
+
 pub(super) fn start_write_back(file: &File, position: u64, len: u64) -> io::Result<()> {
-    with(|disk| disk.write_back(file)).unwrap_or_else(|| sys::start_write_back(file, position, len))
+    with(|disk| disk.write_back(file))
+        .unwrap_or_else(|| simulate_if_unsupported(sys::start_write_back(file, position, len)))
 }
 
 pub(super) fn wait_for_write_back(file: &File, position: u64, len: u64) -> io::Result<()> {
-    with(|disk| disk.write_back(file)).unwrap_or_else(|| sys::wait_for_write_back(file, position, len))
+    with(|disk| disk.write_back(file))
+        .unwrap_or_else(|| simulate_if_unsupported(sys::wait_for_write_back(file, position, len)))
 }
 
 pub(super) fn drop_cache(file: &File) -> Result<(), Errno> {

@@ -97,15 +97,21 @@ pub(super) fn read_dir(path: &Path) -> io::Result<ReadDir> {
 
 #[cfg(all(test, target_os = "linux"))]
 mod tests {
+    use milena_test_support::platform::uses_fallbacks;
+
     use super::*;
 
     #[test]
     fn read_after_a_write_keeps_the_access_time() {
         let dir = tempfile::tempdir().unwrap();
-        let file = open(&dir.path().join("segment"), Access::Create).unwrap();
-        file.set_times(fs::FileTimes::new().set_accessed(UNIX_EPOCH)).unwrap();
-        pwritev(&file, &[IoSlice::new(b"batch")], 0).unwrap();
-        assert_eq!(pread(&file, &mut Vec::with_capacity(5), 0), Ok(5));
-        assert_eq!(file.metadata().unwrap().accessed().unwrap(), UNIX_EPOCH);
+        let keeps_access_time = |file: File| {
+            file.set_times(fs::FileTimes::new().set_accessed(UNIX_EPOCH)).unwrap();
+            pwritev(&file, &[IoSlice::new(b"batch")], 0).unwrap();
+            assert_eq!(pread(&file, &mut Vec::with_capacity(5), 0), Ok(5));
+            file.metadata().unwrap().accessed().unwrap() == UNIX_EPOCH
+        };
+        // The fallback leaves it to the mount options, as for any other file.
+        let expected = !uses_fallbacks() || keeps_access_time(tempfile::tempfile_in(&dir).unwrap());
+        assert_eq!(keeps_access_time(open(&dir.path().join("segment"), Access::Create).unwrap()), expected);
     }
 }

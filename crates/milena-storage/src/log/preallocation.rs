@@ -155,17 +155,27 @@ impl Log {
 #[cfg(test)]
 mod tests {
     use milena_records::{Batch, BatchBuilder};
+    use milena_test_support::platform::uses_fallbacks;
 
     use super::*;
     use crate::{LogConfig, LogDir, Origin, Owner, TopicPartition};
 
     const ANY: Limits = Limits { segment: 1 << 30, room: u64::MAX, whole: false };
 
+    /// Returns the number of bytes requested for `batch`. Asserts that Linux allocates them and the fallback does not.
+    fn request(ahead: &mut Preallocation, file: &File, batch: Range<u64>, limits: Limits) -> u64 {
+        let from = ahead.up_to.max(batch.start);
+        let allocated = ahead.allocate_ahead(file, batch, limits);
+        let requested = ahead.up_to.saturating_sub(from);
+        assert_eq!(allocated, if uses_fallbacks() { 0 } else { requested });
+        requested
+    }
+
     #[test]
     fn preallocation_doubles_within_its_limits() {
         let file = tempfile::tempfile().unwrap();
         let mut ahead = Preallocation::default();
-        let mut take = |end: u64, limits| ahead.allocate_ahead(&file, end - 1000..end, limits);
+        let mut take = |end: u64, limits| request(&mut ahead, &file, end - 1000..end, limits);
         assert_eq!(take(MIN_SEGMENT_BYTES - 1, ANY), 0, "the segment is too small");
         assert_eq!(take(MIN_SEGMENT_BYTES, Limits { room: 0, ..ANY }), 0, "no space is available");
         assert_eq!(take(MIN_SEGMENT_BYTES, ANY), MIN_SEGMENT_BYTES + 1000);
@@ -175,12 +185,12 @@ mod tests {
         assert_eq!(take(ANY.segment - 10, ANY), 1010, "capped at the segment size");
         ahead.release(&file, 2 * MIN_SEGMENT_BYTES);
         assert_eq!(
-            ahead.allocate_ahead(&file, 0..1000, ANY),
+            request(&mut ahead, &file, 0..1000, ANY),
             2 * MIN_SEGMENT_BYTES + 1000,
             "the next segment starts with the previous size"
         );
         ahead.release(&file, MIN_SEGMENT_BYTES - 1);
-        assert_eq!(ahead.allocate_ahead(&file, 0..1000, ANY), 0);
+        assert_eq!(request(&mut ahead, &file, 0..1000, ANY), 0);
     }
 
     #[test]
@@ -215,7 +225,8 @@ mod tests {
             }
             assert!(!dir.needs_preallocated_space());
             dir.measure_free_space(i64::MAX);
-            assert!(dir.needs_preallocated_space());
+            // After a crash, the log counts the file's blocks, and the fallback has allocated none ahead.
+            assert_eq!(dir.needs_preallocated_space(), !(crashes && uses_fallbacks()));
             log.release_preallocation();
             assert!(!dir.needs_preallocated_space());
             assert!(log.active.path().metadata().unwrap().blocks() * 512 < 1 << 20);
@@ -238,10 +249,10 @@ mod tests {
         for _ in 0..5 {
             append(&mut log).unwrap();
         }
-        assert!(on_disk(0) >= 10 * MB, "{}", on_disk(0));
+        assert_eq!(on_disk(0) >= 10 * MB, !uses_fallbacks(), "{}", on_disk(0));
         log.roll(0).unwrap();
         assert!(on_disk(0) < 6 * MB, "{}", on_disk(0));
         append(&mut log).unwrap();
-        assert!(on_disk(5) >= 5 * MB, "{}", on_disk(5));
+        assert_eq!(on_disk(5) >= 5 * MB, !uses_fallbacks(), "{}", on_disk(5));
     }
 }

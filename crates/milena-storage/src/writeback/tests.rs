@@ -175,6 +175,27 @@ fn failed_write_back_counts_as_data_loss() {
 }
 
 #[test]
+fn unsupported_write_back_is_left_to_the_kernel() {
+    let folder = tempfile::tempdir().unwrap();
+    let mounted = mount(folder.path(), 1);
+    let dir = open(folder.path());
+    let mut log = log(&dir, 0, 1 << 30);
+    let disk = log.shared.disk.get().unwrap().clone();
+    let write_back = disk.write_back();
+    // This thread does the write-back, because only it sees the injected error.
+    write_back.queue.lock().running = true;
+    fill(&mut log, 2 << 20);
+    let failure = Some(Failure { op: Op::WriteBack, after: 0, errno: Errno::OPNOTSUPP });
+    mounted.disk(|disk| disk.plan(Plan { failure, ..Plan::default() }));
+    let mut growing = write_back.queue.lock().grown.pop().unwrap();
+    assert!(!growing.send_due_pages(&mut InFlight::default(), write_back));
+    fill(&mut log, 2 << 20);
+    assert!(!growing.segment.write_back.is_queued());
+    assert_eq!(log.flush().unwrap(), 64);
+    assert_eq!(dir.failure(), None);
+}
+
+#[test]
 fn bytes_in_flight_are_limited() {
     let folder = tempfile::tempdir().unwrap();
     let dir = open(folder.path());

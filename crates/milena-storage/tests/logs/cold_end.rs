@@ -5,6 +5,7 @@ use std::{fs::File, io::IoSliceMut, path::Path, sync::Arc};
 
 use milena_storage::{Log, LogConfig};
 use milena_test_support::log::{NOW, append, batch};
+use milena_test_support::platform::uses_fallbacks;
 use milena_test_support::skip::report_skipped;
 use rustix::{
     fs::{Advice, fadvise},
@@ -48,7 +49,8 @@ fn try_in(folder: &Path) -> bool {
         return false;
     }
     assert!(!is_found_cold(&path, |_| log.has_cold_end(NOW)), "no probe directly after an append");
-    assert!(is_found_cold(&path, |_| log.has_cold_end(LATER)));
+    // The fallback assumes that every page is cached.
+    assert_eq!(is_found_cold(&path, |_| log.has_cold_end(LATER)), !uses_fallbacks());
     append(&mut log, &batch(NOW, &[b"two"])).unwrap();
     assert!(!log.has_cold_end(LATER), "the append cached the tail");
     true

@@ -4,6 +4,7 @@
 use std::{os::unix::fs::MetadataExt, path::Path, sync::Arc, time::Duration};
 
 use milena_test_support::log::{NOW, append, append_in, batch, last_batch, open, read_all, scratch, start};
+use milena_test_support::platform::uses_fallbacks;
 use milena_test_support::random::Random;
 
 use milena_records::{BatchBuilder, Compression};
@@ -192,7 +193,8 @@ fn preallocate_config_allocates_the_whole_segment() {
     };
     append(&mut log, &batch(NOW, &[b"first"])).unwrap();
     let (len, space) = taken(0);
-    assert!(len < 100 && space >= 8 << 20, "{len} {space}");
+    assert!(len < 100, "{len}");
+    assert_eq!(space >= 8 << 20, !uses_fallbacks(), "{space}");
     log.roll(NOW).unwrap();
     assert!(taken(0).1 < 1 << 20, "unused space is released");
     log.set_config(Arc::new(LogConfig { preallocate: false, ..config }));

@@ -8,6 +8,7 @@ use std::{
 
 use milena_storage::{LogDir, LogDirs, OpenMode, Owner, TopicPartition, VolumeContinuity, ids};
 use milena_test_support::log::{NOW, append, batch};
+use milena_test_support::platform::uses_fallbacks;
 use milena_test_support::skip::report_skipped;
 
 /// A file system that stays mounted until this is dropped.
@@ -68,8 +69,11 @@ fn reattached_volume_with_lost_records_gets_a_new_generation() {
 
     // Simulate a volume that is detached before its next sync and then reattached.
     let _mounted = Mounted::new(&["-o", "loop"], &synced, &volume).unwrap();
-    assert_eq!(live(&volume), (1, OpenMode::Recover, 1));
-    assert_eq!(live(&volume), (1, OpenMode::SameBoot, 2));
+    // The fallback cannot tell one mount from the next.
+    let (unclean_starts, mode) =
+        if uses_fallbacks() { (0, OpenMode::SameBoot) } else { (1, OpenMode::Recover) };
+    assert_eq!(live(&volume), (unclean_starts, mode, 1));
+    assert_eq!(live(&volume), (unclean_starts, OpenMode::SameBoot, 2));
 }
 
 #[test]
@@ -114,12 +118,14 @@ fn startup_distinguishes_original_volume_snapshot_and_copy() {
         dirs.opened()[0].mark_clean_shutdown(1).unwrap();
         (dirs.last_incarnation().mark, dirs.last_incarnation().whereabouts)
     };
+    // The fallback cannot tell that the volume has stayed mounted.
+    let original = if uses_fallbacks() { VolumeContinuity::Unknown } else { VolumeContinuity::Stayed };
     live("data");
-    assert_eq!(live("data"), (1, VolumeContinuity::Stayed));
+    assert_eq!(live("data"), (1, original));
     rustix::fs::syncfs(File::open(&volume).unwrap()).unwrap();
     fs::copy(&image, &snapshot).unwrap();
     assert!(run("cp", &["-a"], &[&volume.join("data"), &volume.join("copy")]));
-    assert_eq!((live("data"), live("copy")), ((2, VolumeContinuity::Stayed), (2, VolumeContinuity::Copied)));
+    assert_eq!((live("data"), live("copy")), ((2, original), (2, VolumeContinuity::Copied)));
     drop(mounted);
     let _mounted = Mounted::new(&["-o", "loop"], &snapshot, &volume).unwrap();
     assert_eq!(live("data"), (2, VolumeContinuity::Unknown));

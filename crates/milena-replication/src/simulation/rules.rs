@@ -182,7 +182,7 @@ const RESTORES: Profile = Profile {
     ..BASE
 };
 
-/// One case for every rule.
+/// One case for each behavior in the README's list of disabled rules.
 pub const CASES: &[Case] = &[
     case("swap", Broken::Swap, Profile { operators: 2, ..BASE }),
     machine("keep_proposal", Rule::KeepProposal, Profile { in_sync: 2, ..PROMPT })

@@ -87,6 +87,8 @@ nav:
           - Records over HTTP: guides/rest-api.md
           - Schemas: guides/schemas.md
           - Schemas as resources: guides/schema-resources.md
+          - Two-phase commit: guides/two-phase-commit.md
+          - Legacy ZooKeeper tools: guides/zookeeper-tools.md
       - Migration:
           - From Apache Kafka: guides/migration.md
           - From Strimzi: guides/migrate-from-strimzi.md

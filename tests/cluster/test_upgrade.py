@@ -5,7 +5,7 @@ import zoneinfo
 import pytest
 from harness import machine, replicas
 from harness.checker import Checker
-from harness.clusters import await_reason, change, condition, images, uids
+from harness.clusters import await_reason, change, condition, images, pods, uids
 from harness.kube import cluster, topic
 from harness.wait import until
 
@@ -45,6 +45,25 @@ def test_upgrade_waits_for_window_and_rolls_back(demo):
         change(demo, "demo", image=None, upgrade=None)
         demo.delete("kafkatopic", "upgraded")
     await_reason(demo, "demo", "Upgraded", None)
+
+
+@pytest.mark.long
+def test_unloaded_image_is_reported_and_not_pulled(space):
+    def pull_policy():
+        return pods(space, "local")["local-0"]["spec"]["containers"][0]["imagePullPolicy"]
+
+    space.apply(cluster("local", 1))
+    space.wait_ready("kafkacluster", "local")
+    # Check with a loaded image first, so that a regression does not contact the registry.
+    assert pull_policy() == "Never"
+    tag = f"unloaded-{uids(space, 'local')['local-0']}"
+    missing = f"milena.dev/broker:{tag}"
+    change(space, "local", image=missing)
+    until("Ready names the cause", lambda: "ErrImageNeverPull" in condition(space, "local", "Ready")["message"])
+    assert missing in condition(space, "local", "Ready")["message"]
+    machine.tag_image(PRESENT, tag)
+    space.wait_ready("kafkacluster", "local")
+    assert images(space, "local") == {missing} and pull_policy() == "Never"
 
 
 @pytest.mark.long

@@ -64,7 +64,8 @@ impl Out {
 
     /// Returns true if the reader of standard output has closed it.
     pub fn is_closed(&self) -> bool {
-        let mut poll_fds = [PollFd::new(self.to.get_ref(), PollFlags::empty())];
+        // macOS reports a hangup only if some event is requested.
+        let mut poll_fds = [PollFd::new(self.to.get_ref(), PollFlags::OUT)];
         poll(&mut poll_fds, Some(&Timespec::default())).is_ok()
             && poll_fds.iter().any(|it| it.revents().intersects(PollFlags::ERR | PollFlags::HUP))
     }

@@ -32,6 +32,7 @@ use milena_protocol::messages::{
 };
 use milena_test_support::{
     control_plane,
+    skip::skip_without_loopback_range,
     wire::{Client, Process, batch, name, produce},
 };
 use serde_json::{Value, json};
@@ -65,6 +66,9 @@ impl Cluster {
     /// Starts an API server and a broker whose API server responses the test can delay. The broker's address
     /// is derived from `id`, so each test needs its own broker ids.
     async fn start(id: i32) -> Option<Cluster> {
+        if skip_without_loopback_range() {
+            return None;
+        }
         let scene = Scene::new(&control_plane::assets()?).await;
         let server = scene.plane.access.server.authority().unwrap().as_str().parse().unwrap();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();

@@ -15,7 +15,10 @@ use kafka_protocol::{
 };
 use kube::ResourceExt as _;
 use milena_crds::{KafkaTopic, names};
-use milena_test_support::wire::{Client, Process, batch, name};
+use milena_test_support::{
+    skip::skip_without_loopback_range,
+    wire::{Client, Process, batch, name},
+};
 use tokio::{
     io::copy_bidirectional,
     net::{TcpListener, TcpStream},
@@ -34,6 +37,9 @@ impl Scene {
     /// A leader that has lost its API server connection redirects clients to the new leader. That includes
     /// clients whose Produce and Fetch requests are already pending.
     pub async fn isolated_leader_learns_the_new_leader(&self) {
+        if skip_without_loopback_range() {
+            return;
+        }
         let way = ApiProxy::to(self.plane.access.server.authority().unwrap().as_str().parse().unwrap()).await;
         let direct = self.plane.kubeconfig();
         let [leader, next, third] = BROKERS;

@@ -45,8 +45,8 @@ use milena_crds::{
     partition::{PartitionKey, PartitionState},
 };
 use milena_replication::{Change, Outcome};
-use milena_test_support::control_plane;
 use milena_test_support::wire::TEST_TIMEOUT;
+use milena_test_support::{control_plane, skip::skip_without_loopback_range};
 use tokio::time::timeout;
 use uuid::Uuid;
 
@@ -99,6 +99,9 @@ async fn broker_receives_and_persists_mirror_plans() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn lease_write_access_does_not_grant_membership() {
+    if skip_without_loopback_range() {
+        return;
+    }
     let Some(assets) = control_plane::assets() else { return };
     Scene::new(&assets).await.forged_lease_is_rejected().await;
 }

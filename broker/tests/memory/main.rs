@@ -21,6 +21,7 @@ use kafka_protocol::{
 };
 use milena_admin::CONDITIONS_TAG;
 use milena_test_support::{
+    platform::uses_fallbacks,
     skip::skip_without,
     wire::{Client, Process, batch, create, frame, name, produce, until, wait_for},
 };
@@ -34,6 +35,13 @@ fn takes_at_most(broker: &Process, before: u64, kib: u64, what: &str) {
     println!("{what}: {} KiB taken, {kib} allowed", taken());
     until(what, || taken() <= kib);
     broker.connect().ask(12, &MetadataRequest::default().with_topics(Some(Vec::new())));
+}
+
+/// Starts a broker whose sockets cannot take a whole large response. The fallbacks do not limit unsent bytes, so
+/// they need a small send buffer.
+fn start_with_unsent_limit(args: &[&str]) -> Process {
+    let limit: &[&str] = if uses_fallbacks() { &["--config", "socket.send.buffer.bytes=65536"] } else { &[] };
+    Process::start(&[args, limit].concat())
 }
 
 /// Sends a request without reading the response.
@@ -178,7 +186,8 @@ fn unread_fetch_responses_stay_on_disk() {
 #[test]
 fn queued_responses_have_a_memory_budget() {
     const BUDGET: u64 = 1_048_576;
-    let broker = Process::start(&["--config", &format!("milena.queued.max.response.bytes={BUDGET}")]);
+    let broker =
+        start_with_unsent_limit(&["--config", &format!("milena.queued.max.response.bytes={BUDGET}")]);
     let mut client = broker.connect();
     let topic = create(&mut client, "t", 1);
     fill(&mut client, topic, 8);
@@ -252,7 +261,7 @@ fn legacy_fetch() -> Vec<u8> {
 #[test]
 fn pipelined_requests_wait_in_the_socket() {
     const CLIENTS: u64 = 20;
-    let broker = Process::start(&[]);
+    let broker = start_with_unsent_limit(&[]);
     let mut client = broker.connect();
     let topic = create(&mut client, "t", 1);
     fill(&mut client, topic, 4);

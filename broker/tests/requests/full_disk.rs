@@ -8,6 +8,7 @@ use std::{
 };
 
 use milena_test_support::{
+    platform::uses_fallbacks,
     skip::report_skipped,
     wire::{
         Process, TEST_TIMEOUT_MS, produce,
@@ -39,8 +40,20 @@ impl Disk {
         self.0.join("filler")
     }
 
+    /// Gives the ballast files the space that Linux allocates for them. With the fallbacks, they hold only inodes.
+    fn allocate_ballast(&self) {
+        for path in (0..16).map(|number| self.0.join(format!(".ballast-{number}"))) {
+            if let Ok(mut file) = File::options().write(true).open(path) {
+                file.write_all(&[0; 16 << 10]).unwrap();
+            }
+        }
+    }
+
     /// Uses up all free space.
     fn fill(&self) {
+        if uses_fallbacks() && !self.filler().exists() {
+            self.allocate_ballast();
+        }
         let mut file = File::options().create(true).append(true).open(self.filler()).unwrap();
         while file.write_all(&[0; 4096]).is_ok() {}
     }

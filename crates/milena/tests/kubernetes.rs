@@ -189,9 +189,12 @@ fn kubeconfig_is_interpreted_like_kubectl() {
 
 #[test]
 fn errors_name_their_cause() {
-    // The socket is bound but does not listen, so no other process can take the port.
+    // A connected socket holds its port and refuses connections. On macOS, one that is only bound ignores them.
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let socket = tokio::net::TcpSocket::new_v4().unwrap();
     socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build().unwrap();
+    let socket = runtime.block_on(socket.connect(listener.local_addr().unwrap())).unwrap();
     let closed = socket.local_addr().unwrap().to_string();
     let file = kubeconfig(&json!({ "server": "https://api.invalid", "insecure-skip-tls-verify": true }));
     let error = list_topics(&file, &[("HTTPS_PROXY", &closed)]).unwrap_err();

@@ -16,7 +16,10 @@ use kube::{Api, Client};
 use milena_certificates::{Authority, read_certificates, read_private_key};
 use milena_crds::partition::PartitionState;
 use milena_crds::{KafkaPartitions, names};
-use milena_test_support::control_plane::{self, ControlPlane};
+use milena_test_support::{
+    control_plane::{self, ControlPlane},
+    skip::skip_without_loopback_range,
+};
 use serde_json::json;
 use tempfile::TempDir;
 use tokio::net::TcpListener;
@@ -194,6 +197,9 @@ impl Cluster {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "takes minutes, and fails if an overloaded machine stalls a broker for 3 s"]
 async fn only_failed_brokers_lose_leadership_while_a_webhook_hangs() {
+    if skip_without_loopback_range() {
+        return;
+    }
     let Some(assets) = control_plane::assets() else { return };
     let plane = ControlPlane::start(&assets).await;
     plane.install().await;

@@ -108,10 +108,14 @@ fn existing_cas_and_certificates_stay_valid() {
     let openssl = |script: &str| {
         String::from_utf8(Command::new("sh").args(["-c", script]).output().unwrap().stdout).unwrap()
     };
-    let key = openssl("openssl genrsa -traditional 2048");
+    // Only OpenSSL 3 knows and needs the flag.
+    let key = openssl("openssl genrsa -traditional 2048 || openssl genrsa 2048");
     assert!(key.contains("BEGIN RSA PRIVATE KEY"), "{key}");
+    // The default config of macOS does not mark the certificate as a CA.
+    let config = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/convert/ca.cnf");
     let certificate = openssl(&format!(
-        "echo '{key}' | openssl req -x509 -sha512 -key /dev/stdin -subj '/O=io.strimzi/CN=cluster-ca v0'"
+        "echo '{key}' | openssl req -new -x509 -sha512 -config '{config}' -key /dev/stdin \
+         -subj '/O=io.strimzi/CN=cluster-ca v0'"
     ));
     let inputs = [
         input("listed.yaml", sample("listed.yaml")),

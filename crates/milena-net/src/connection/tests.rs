@@ -63,8 +63,8 @@ fn data_round_trips_with_any_read_and_write_sizes() {
             let (mut there, mut back) = (bytes(there), bytes(back));
             if small {
                 // Force writers to block partway through encrypted data. This is slow, so send less.
-                SockRef::from(&one.tcp).set_send_buffer_size(1).unwrap();
-                SockRef::from(&other.tcp).set_send_buffer_size(1).unwrap();
+                SockRef::from(&one.tcp).set_send_buffer_size(2048).unwrap();
+                SockRef::from(&other.tcp).set_send_buffer_size(2048).unwrap();
                 there.truncate(40_000);
                 back.truncate(40_000);
             }

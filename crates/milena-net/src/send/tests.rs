@@ -131,8 +131,8 @@ async fn truncation_aborts_the_unsent_part_of_a_response() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn client_never_receives_batches_appended_after_truncation() {
     // The kernel sends from the page cache, so the client may see the new contents of the page that contains
-    // the truncation point.
-    let (old, new) = truncate_at(5).await;
-    assert!((5..BATCHES).contains(&old), "{old} batches");
+    // the truncation point. The default socket buffers of macOS may hold only one batch.
+    let (old, new) = truncate_at(1).await;
+    assert!((1..BATCHES).contains(&old), "{old} batches");
     assert_eq!(new, 0);
 }

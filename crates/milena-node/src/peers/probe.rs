@@ -157,9 +157,12 @@ mod tests {
         let socket = TcpSocket::new_v4().unwrap();
         socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
         let port = socket.local_addr().unwrap().port();
+        // macOS does not refuse connections to a socket that is only bound, so connect it.
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let listening = listener.local_addr().unwrap();
+        let _stream = socket.connect(listening).await.unwrap();
         assert!(is_considered_dead(port).await, "the port is taken, and nothing listens there");
-        let _listener = socket.listen(8).unwrap();
-        assert!(!is_considered_dead(port).await);
+        assert!(!is_considered_dead(listening.port()).await);
     }
 
     #[tokio::test(start_paused = true)]

@@ -6,7 +6,8 @@ use super::{Broker, run_ok};
 
 /// A script that simulates pressing Tab after `$LINE` in bash, and prints the completions.
 const PRESS_TAB: &str = r#"
-source <(milena completions bash)
+# The Bash 3.2 of macOS cannot source a pipe.
+eval "$(milena completions bash)"
 COMP_LINE=$LINE COMP_POINT=${#LINE}
 read -ra COMP_WORDS <<< "$LINE"
 [[ $LINE == *' ' ]] && COMP_WORDS+=('')

@@ -400,11 +400,12 @@ fn empty_result_is_explained_on_a_terminal() {
         let name = rustix::pty::ptsname(&ours, Vec::new()).unwrap();
         let theirs = File::options().read(true).write(true).open(name.to_str().unwrap()).unwrap();
         let mut child = command(&broker, words).stderr(theirs).spawn().unwrap();
-        assert!(child.wait().unwrap().success());
         let mut said = String::new();
         // Ignore the error. Once the child has closed its end of the pseudo-terminal, the read fails after
         // the last byte instead of reporting the end of the file.
         let _ = File::from(ours).read_to_string(&mut said);
+        // Wait only now, because macOS does not keep unread output after the child has exited.
+        assert!(child.wait().unwrap().success());
         said
     };
     assert!(said(&["consume", "sample"]).contains("There are no records."));

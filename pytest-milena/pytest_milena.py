@@ -89,7 +89,7 @@ class Broker:
         self.port = int(re.search(r"serves Kafka clients on \S+:(\d+)", greeting)[1])
         self.bootstrap_servers = f"{self.host}:{self.port}"
         self.schema_registry_url = re.search(r"Schema registry: (\S+)", greeting)[1]
-        self.page_url = re.search(r"See how it is at (\S+)", greeting)[1]
+        self.page_url = re.search(r"(?:Web console:|See how it is at) (\S+)", greeting)[1]
 
     def _command(self, *words):
         return [self.program, "--data-dir", str(self.data_dir), *words]

@@ -241,6 +241,26 @@ def test_transaction_that_timed_out_only_here_does_not_block_its_id(source, name
         assert values(here, name) == values(source, name) == [b"next"]
 
 
+def test_cutover_waits_for_a_transaction_that_timed_out_only_here(start_broker, name):
+    source = start_broker(config=SMALL)
+    Admin(source.bootstrap).create(name, partitions=2)
+    transaction, own = Transaction(source, f"{name}-slow").write(name, b"early"), [f"{name}*"]
+    config = {**SMALL, "transaction.max.timeout.ms": 1000}
+    with Mirroring(source, config=config, topics=own, groups=own, transactionalIds=own) as here:
+        here.has(source, name, BOTH)
+        transaction.server = here
+        transaction.add_together(name, BOTH)
+        wait.until(lambda: transaction.try_add(name) == INVALID_PRODUCER_EPOCH, "the timeout")
+        # The abort found no record in this partition, but the source still accepts the producer's epoch.
+        transaction.produce(name, b"late", 1)
+        here.apply(serving="Here", skipChecks=["transaction.max.timeout.ms"])
+        waiting = f"markers of these transactional ids: {transaction.id}"
+        wait.until(lambda: here.status()["serving"] == "Here" or waiting in str(here.status()), "the cutover or its delay")
+        assert transaction.end(False) == INVALID_PRODUCER_EPOCH
+        here.serves("Here")
+        assert values(here, name, 0) == values(here, name, 1) == []
+
+
 @pytest.mark.parametrize("then", ["nothing", "successor", "abort", "commit", "cutover"])
 def test_commit_at_the_source_reaches_local_topics(source, name, then):
     if then == "nothing" and not can_list_transactions(source):

@@ -50,19 +50,27 @@ class Transaction:
         """Adds a partition to the transaction, and returns the error code."""
         return self._ask(ADD_PARTITIONS_TO_TXN, 0, self.head + one_partition(topic, partition))[0]
 
+    def add_together(self, topic, partitions):
+        """Adds several partitions in one request."""
+        indexes = struct.pack(f">i{len(partitions)}i", len(partitions), *partitions)
+        assert self._ask(ADD_PARTITIONS_TO_TXN, 0, self.head + struct.pack(">i", 1) + wire.string(topic) + indexes)[0] == 0
+
     def add(self, topic, partition=0):
         assert self.try_add(topic, partition) == 0
         return self
 
     def write(self, topic, value, partitions=(0,)):
         for partition in partitions:
-            self.add(topic, partition)
-            batch = wire.batch([value], *self.producer, self.sequences[topic, partition], wire.TRANSACTIONAL)
-            body = wire.string(self.id) + struct.pack(">hi", -1, wait.PATIENCE * 1000) + one_partition(topic, partition)
-            error, _ = self._ask(wire.PRODUCE, 3, body + struct.pack(">i", len(batch)) + batch, 14 + len(topic))
-            assert error == 0, error
-            self.sequences[topic, partition] += 1
+            self.add(topic, partition).produce(topic, value, partition)
         return self
+
+    def produce(self, topic, value, partition):
+        """Writes to a partition that was already added."""
+        batch = wire.batch([value], *self.producer, self.sequences[topic, partition], wire.TRANSACTIONAL)
+        body = wire.string(self.id) + struct.pack(">hi", -1, wait.PATIENCE * 1000) + one_partition(topic, partition)
+        error, _ = self._ask(wire.PRODUCE, 3, body + struct.pack(">i", len(batch)) + batch, 14 + len(topic))
+        assert error == 0, error
+        self.sequences[topic, partition] += 1
 
     def add_group(self, group):
         assert self._ask(ADD_OFFSETS_TO_TXN, 0, self.head + wire.string(group))[0] == 0

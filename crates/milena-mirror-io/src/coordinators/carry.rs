@@ -28,7 +28,9 @@ use milena_mirror::{
     topics::{blocking_trouble, first_few, warning_trouble},
     transactions::{
         anchors::is_overdue,
-        cutover::{is_being_ended, is_final_check, is_planned, needs_confirmation, still_blocks},
+        cutover::{
+            first_ending, is_being_ended, is_final_check, is_planned, needs_confirmation, still_blocks,
+        },
         scope::involves_source,
     },
 };
@@ -305,6 +307,13 @@ impl Carrier {
             let at_source = source_index.as_ref().map(|source| source.get(topic, index));
             match check_transactions(producers, here_index.get(topic, index), at_source) {
                 Ok(mut placeholders) => {
+                    if is_final
+                        && let Some(OpenTransaction { id, .. }) = first_ending(here_index.get(topic, index))
+                    {
+                        let reason = format!("transactional id {id} is still committing or aborting");
+                        outcome = Err(Unfinished::because(reason));
+                        continue;
+                    }
                     if let Some(Err(error)) = &source
                         && needs_confirmation(&placeholders)
                     {

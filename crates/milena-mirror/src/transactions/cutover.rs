@@ -1,23 +1,26 @@
 //! Decides which transactions delay a cutover, and what happens to those that it has carried.
 
-use milena_coordinators::transactions::{
-    Anchor, Generation, Placeholder, PlaceholderKind, Producer, State, Transaction,
-};
+use milena_coordinators::transactions::{Anchor, Placeholder, PlaceholderKind, Producer, State, Transaction};
 use milena_crds::mirror::{MirrorPlan, Phase};
 use milena_records::Batches;
 
 use crate::{
     coordinators::SourceOutcome,
-    records::{Blocker, LogProducer},
+    records::{Blocker, LogProducer, OpenTransaction},
 };
 
-/// Returns whether a transaction was asked to end and its markers are not all written yet. An abort caused by
-/// a timeout in this cluster does not count. The source aborts the same transaction up to 10 s later, so the
-/// outcome is the same whichever cluster writes the markers.
+/// Returns whether a transaction is committing or aborting, and its markers are not all written yet.
 pub fn is_being_ended(transaction: &Transaction) -> bool {
-    let is_fenced =
-        transaction.state == State::PrepareAbort && transaction.generation == Generation::EpochPerTransaction;
-    transaction.is_in_doubt || (transaction.state.is_ending() && !is_fenced)
+    transaction.is_in_doubt || transaction.state.is_ending()
+}
+
+/// Returns a local transaction that keeps its partition from being ready, because it has timed out since its
+/// coordinator was checked.
+///
+/// Such a transaction cannot be carried. Its coordinator writes no marker to a partition that had none of its
+/// records when the abort began, but the source may have accepted records that arrived here later.
+pub fn first_ending<'a>(here: &[&'a OpenTransaction]) -> Option<&'a OpenTransaction> {
+    here.iter().copied().find(|one| one.state.is_ending())
 }
 
 /// Returns whether the source has not yet written the markers of the local producer `known`. The cutover must

@@ -10,3 +10,7 @@ pub mod follow;
 pub mod requests;
 pub mod reserved;
 pub mod scope;
+#[cfg(test)]
+mod simulation;
+#[cfg(test)]
+mod tests;

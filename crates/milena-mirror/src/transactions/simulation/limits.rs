@@ -1,0 +1,55 @@
+//! The schedules in which the mirror is known not to keep a transaction atomic. The simulation avoids them.
+//! In each, a transactional id is used both through the target and directly at the source.
+
+use milena_coordinators::transactions::Transaction;
+
+use super::{
+    Name, Run,
+    clients::{Client, Request},
+    source::Vendor,
+};
+
+impl Run {
+    /// A source before Kafka 3.0 does not show what a producer does after it has moved there. The EndTxn
+    /// request with which a cutover probes the producer aborts its open transaction without fencing it.
+    pub fn has_moves_to_old_source(&self) -> bool {
+        self.faults.moves && self.source.vendor == Vendor::Kafka2
+    }
+
+    /// A blank anchor cannot tell its transaction from a later one that begins at the source.
+    pub fn begins_after_blank_anchor(&self, client: Client) -> bool {
+        let own = self.target.describe(client.id).filter(|here| here.producer == client.producer);
+        matches!(client.next, Request::Add(_)) && own.is_some_and(|here| here.has_blank_anchor())
+    }
+
+    /// A producer that initializes again aborts its transaction with a blank anchor, even if it has committed it
+    /// at the source, once a later epoch hides that commit.
+    pub fn gives_up_hidden_commit(&self, Client { id, producer, next, .. }: Client) -> bool {
+        next == Request::Init(Some(producer))
+            && self.target.describe(id).is_some_and(|here| here.has_blank_anchor())
+            && self.source.outcomes.get(&self.ledger.anchored[id]) == Some(&true)
+            && self.source.ids[id].producer != producer
+    }
+
+    /// If no marker shows the outcome, the next producer epoch counts as proof of a commit. A producer that has
+    /// moved to the source can also reach that epoch after an abort.
+    pub fn may_mistake_abort(&self, id: Name, here: &Transaction) -> bool {
+        self.faults.moves
+            && here.anchor.is_some()
+            && self.source.outcomes.get(&self.ledger.anchored[id]) == Some(&false)
+    }
+
+    /// After a timeout at the target, the old producer may resume in the next epoch. The source may have given
+    /// the same epoch to a successor, and the cutover does not notice that.
+    pub fn resumes_in_successors_epoch(&self, client: Client) -> bool {
+        let resumes = client.is_zombie && matches!(client.next, Request::Init(Some(_)));
+        resumes && self.target.is_cut_over && self.ledger.direct_ids.contains(client.id)
+    }
+
+    /// The mirror cannot hold back the source's own clients, so they must be idle in the phase `Holding`.
+    pub fn finish_direct_requests(&mut self) {
+        for id in &self.ledger.direct_ids {
+            self.source.write_markers(id);
+        }
+    }
+}

@@ -23,10 +23,11 @@ RUN --mount=type=cache,id=milena-registry,target=/usr/local/cargo/registry,shari
     find . -type f -exec sha256sum {} + >/tmp/sources && cat /tmp/sources >>"$CARGO_TARGET_DIR.sources" && \
     .ci/static /out && mv /tmp/sources "$CARGO_TARGET_DIR.sources"
 RUN ARCH=$TARGETARCH .ci/kafka-root /out/kafka
+RUN ARCH=$TARGETARCH .ci/licenses /out/licenses
 
 FROM scratch AS runtime
 LABEL org.opencontainers.image.licenses=Apache-2.0
-COPY LICENSE /licenses/LICENSE
+COPY --from=build /out/licenses /licenses
 # Panics print a backtrace. Ordinary errors capture none, because that is slow and clients can trigger them.
 ENV RUST_BACKTRACE=1 RUST_LIB_BACKTRACE=0
 

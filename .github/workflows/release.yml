@@ -46,7 +46,11 @@ jobs:
         run: PROFILE=dist .ci/static out
       - if: runner.os == 'macOS'
         run: cargo build --locked --profile dist && mkdir out && cp target/dist/milena-broker out/
-      - run: ln -s milena-broker out/milena && cp LICENSE out/ && tar -czf "$ARCHIVE" -C out milena-broker milena LICENSE
+      - run: |
+          ln -s milena-broker out/milena
+          cp LICENSE out/
+          .ci/licenses out/licenses
+          tar -czf "$ARCHIVE" -C out milena-broker milena LICENSE licenses
       - uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02 # v4.6.2
         with:
           name: release-${{ matrix.platform }}

@@ -9,6 +9,7 @@ use std::{
 };
 
 use milena_test_support::log::{NOW, append_in, batch, idempotent, scratch};
+use milena_test_support::platform::uses_fallbacks;
 
 use milena_records::Batches;
 use milena_storage::{Log, LogConfig, LogDir, Owner, StorageError, TopicPartition};
@@ -157,8 +158,10 @@ fn flip_all(stop: Stop) {
     let root = scratch.path().join("data");
     let all: Vec<Vec<u8>> = sample.batches.iter().map(|batch| checked(batch)).collect();
     let (mut opened, mut refused) = (0, 0);
+    // The fallbacks start `sysctl` whenever a directory is opened, so flip only about one bit of each byte.
+    let step = if uses_fallbacks() { 7 } else { 1 };
     for (file, (path, content)) in sample.files.iter().enumerate() {
-        for bit in 0..content.len() * 8 {
+        for bit in (0..content.len() * 8).step_by(step) {
             let at = format!("{stop:?}: bit {} of byte {} of {}", bit % 8, bit / 8, path.display());
             let (log, _dir) = match open(&root, &sample, file, bit) {
                 Ok(opened) => opened,
@@ -188,7 +191,7 @@ fn flip_all(stop: Stop) {
             let _ = log.reader().max_timestamp();
         }
     }
-    assert!(opened > 1000 && refused > 0, "{opened} opened, {refused} refused");
+    assert!(opened * step > 1000 && refused > 0, "{opened} opened, {refused} refused");
 }
 
 #[test]

@@ -25,6 +25,7 @@ mod members;
 mod offsets;
 mod open_transactions;
 mod outcome;
+mod probes;
 mod share_groups;
 mod streams;
 mod transactions;

@@ -33,6 +33,13 @@ const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(5);
 /// it, but it must not exceed the source's limit.
 const FENCING_TIMEOUT_MS: i32 = 60_000;
 
+/// Builds the request that fences the producer of a transactional id at the source.
+pub fn fencing_request(id: &str, here: &Transaction) -> InitProducerIdRequest {
+    InitProducerIdRequest::default()
+        .with_transactional_id(Some(text(id).into()))
+        .with_transaction_timeout_ms(here.timeout_ms.min(FENCING_TIMEOUT_MS))
+}
+
 impl CoordinatorLink {
     /// Fences the producer of a carried transaction at the source, unless a failback needs the transaction
     /// there. If the source commits it first, commits it here too. Returns once either cluster has ended it.
@@ -76,9 +83,7 @@ impl CoordinatorLink {
     /// Asks the source to abort the open transaction and bump the producer epoch. The response is ignored,
     /// because Kafka responds with CONCURRENT_TRANSACTIONS whether or not it has begun the abort.
     async fn fence_at_source(&self, id: &str, carried: &Transaction) -> Result<(), Error> {
-        let request = InitProducerIdRequest::default()
-            .with_transactional_id(Some(text(id).into()))
-            .with_transaction_timeout_ms(carried.timeout_ms.min(FENCING_TIMEOUT_MS));
+        let request = fencing_request(id, carried);
         self.connect_to_coordinator(id).await?.ask(&request, i16::MAX).await.map(drop)
     }
 

@@ -7,10 +7,7 @@ use std::{
 };
 
 use futures::future::join_all;
-use kafka_protocol::{
-    ResponseError,
-    messages::{DescribeTransactionsRequest, ListTransactionsRequest, TransactionalId},
-};
+use kafka_protocol::messages::{DescribeTransactionsRequest, ListTransactionsRequest, TransactionalId};
 use milena_control::cluster::ClusterImage;
 use milena_coordinators::transactions::{Adopt, Error, Producer, State, Topics, Transaction};
 use milena_mirror::{
@@ -18,7 +15,6 @@ use milena_mirror::{
     transactions::{
         cutover::{is_being_ended, is_ending_at_source},
         follow::producer_update,
-        requests::adoption,
         scope::{delays_failback, involves_source},
     },
 };
@@ -29,18 +25,15 @@ use super::{
     follow::Unfinished,
     follow_groups::keep_first_error,
     link::{CoordinatorLink, check},
-    transactions::probe,
 };
 
 /// Prefix of the transactional ids and groups that the mirror itself uses at the source.
 pub const OWN_IDS: &str = "milena-mirror.";
 /// Maximum number of ids per request, or of concurrent requests if the source needs one per id.
-const IDS_AT_A_TIME: usize = 500;
-/// A version of EndTxn that every source supports.
-const PROBE_VERSION: i16 = 0;
+pub const IDS_AT_A_TIME: usize = 500;
 
 /// The producer id and epoch of each transactional id in this cluster, read before the source is queried.
-type Producers = BTreeMap<Arc<str>, Producer>;
+pub type Producers = BTreeMap<Arc<str>, Producer>;
 /// This cluster's transactions that involve the source cluster, by transactional id. They are read before the
 /// source is queried.
 type OpenTransactions = BTreeMap<Arc<str>, Transaction>;
@@ -51,7 +44,7 @@ impl CoordinatorLink {
     /// During a cutover (stages `Draining` and `Holding`), this fails while a proxied transaction is
     /// committing or aborting and its markers are not written yet. In the `Holding` stage, it also copies the
     /// transactional ids that so far exist only at the source.
-    pub async fn follow_transactional_ids(&self, stage: Stage) -> Result<(), Unfinished> {
+    pub async fn follow_transactional_ids(self: &Arc<Self>, stage: Stage) -> Result<(), Unfinished> {
         if stage != Stage::Following
             && let Some(id) = self.follow_anchors(self.anchored_ids(|_| true)).await
         {
@@ -95,7 +88,8 @@ impl CoordinatorLink {
         let mut outcome = Ok(());
         for (broker, listed) in source.ask_all(&ListTransactionsRequest::default(), i16::MAX).await? {
             let listed = match listed {
-                Err(milena_admin::Error::Unsupported { .. }) if stage == Stage::Following => return Ok(()),
+                // A probe can abort a transaction, so wait until `Draining` has found no direct transaction.
+                Err(milena_admin::Error::Unsupported { .. }) if stage != Stage::Holding => return Ok(()),
                 Err(milena_admin::Error::Unsupported { .. }) => return self.probe_producers(&here).await,
                 listed => listed?,
             };
@@ -161,39 +155,8 @@ impl CoordinatorLink {
         outcome
     }
 
-    /// Probes each producer with EndTxn. Before Kafka 3.0, a source reveals only whether a producer is
-    /// fenced, and whether its last transaction is complete.
-    async fn probe_producers(&self, here: &Producers) -> Result<(), Unfinished> {
-        let (here, mut outcome) = (here.iter().collect::<Vec<_>>(), Ok(()));
-        for some in here.chunks(IDS_AT_A_TIME) {
-            let probes: Vec<_> =
-                some.iter().map(|(id, producer)| self.probe_producer(id, **producer)).collect();
-            join_all(probes).await.into_iter().for_each(|probed| keep_first_error(&mut outcome, probed));
-        }
-        outcome
-    }
-
-    async fn probe_producer(&self, id: &str, producer: Producer) -> Result<(), Unfinished> {
-        let connection = self.connect(self.find_coordinator(CoordinatorKind::Transaction, id).await?).await;
-        let response = async { connection?.ask(&probe(id, producer), PROBE_VERSION).await }.await;
-        match response.map(|response| ResponseError::try_from_code(response.error_code)) {
-            Ok(None | Some(ResponseError::InvalidTxnState | ResponseError::InvalidProducerIdMapping)) => {
-                Ok(())
-            }
-            Ok(Some(ResponseError::InvalidProducerEpoch)) => {
-                self.replace(adoption(id, Producer { id: new_producer_id(), epoch: 0 }), Some(producer)).await
-            }
-            Ok(Some(ResponseError::ConcurrentTransactions)) => Err(Unfinished::because(format!(
-                "transactional id {id} is still committing or aborting at the source"
-            ))),
-            other => {
-                self.forget_coordinator(CoordinatorKind::Transaction, id);
-                Ok(check(other?.map_or(0, |error| error.code()), id)?)
-            }
-        }
-    }
-
-    async fn replace(&self, adopt: Adopt, known: Option<Producer>) -> Result<(), Unfinished> {
+    /// Updates a local transactional id, unless its producer is no longer `known`.
+    pub async fn replace(&self, adopt: Adopt, known: Option<Producer>) -> Result<(), Unfinished> {
         let busy = Unfinished::because(format!("transactional id {} is being updated", adopt.id));
         if !self.stage().accepts_source_state() {
             return Err(busy);

@@ -29,6 +29,13 @@ pub fn is_ending_at_source(known: Option<Producer>, producer: Producer, state: O
     known == Some(producer) && state.is_some_and(State::is_ending)
 }
 
+/// Returns whether the source must reject an abort by this producer, unless it has a transaction that this
+/// cluster does not know. If the producer's last transaction was aborted, the source accepts the request as a
+/// retry.
+pub fn is_abort_unexpected(here: &Transaction) -> bool {
+    matches!(here.state, State::Empty | State::CompleteCommit)
+}
+
 /// Returns whether a cutover is comparing each partition's final log end with the source.
 pub fn is_final_check(plan: &MirrorPlan) -> bool {
     plan.phase == Phase::Holding && !plan.without_source

@@ -21,8 +21,8 @@ use crate::{
     records::{OpenTransaction, check_transactions},
     transactions::{
         cutover::{
-            CarriedStep, ends_open_transaction, first_ending, is_being_ended, is_ending_at_source,
-            is_final_check, is_planned, is_same_transaction, needs_confirmation,
+            CarriedStep, ends_open_transaction, first_ending, is_abort_unexpected, is_being_ended,
+            is_ending_at_source, is_final_check, is_planned, is_same_transaction, needs_confirmation,
         },
         follow::{Ending, producer_update},
         requests::adoption,
@@ -86,7 +86,7 @@ impl Run {
             }
         }
         let Some(SourceTransaction { producer, state, .. }) = self.describe_at_source(id)? else {
-            let idle = known.filter(|_| open.is_none() && stage != Stage::Following);
+            let idle = known.filter(|_| open.is_none() && stage == Stage::Holding);
             return idle.map_or(Ok(()), |known| self.probe_producer(id, known));
         };
         let new_id = self.target.new_id();
@@ -113,13 +113,17 @@ impl Run {
         let response = self.call(|source| source.end(id, known, false, Generation::First));
         self.trace(("probe", id, response));
         match response {
-            Ok(_) | Err(Error::InvalidTxnState | Error::InvalidProducerIdMapping) => Ok(()),
-            Err(Error::ProducerFenced) => {
-                let unused = Producer { id: self.target.new_id(), epoch: 0 };
-                self.target.adopt(adoption(id, unused)).map(drop)
+            Ok(_) if self.target.describe(id).is_some_and(|here| is_abort_unexpected(&here)) => {
+                self.reach("fenced after a probe");
+                self.source.write_markers(id);
+                self.call(|source| source.init(id, None))?;
             }
-            Err(error) => Err(error),
+            Ok(_) | Err(Error::InvalidTxnState | Error::InvalidProducerIdMapping) => return Ok(()),
+            Err(Error::ProducerFenced) => {}
+            Err(error) => return Err(error),
         }
+        let unused = Producer { id: self.target.new_id(), epoch: 0 };
+        self.target.adopt(adoption(id, unused)).map(drop)
     }
 
     fn enter(&mut self, phase: Phase) {

@@ -11,7 +11,8 @@ use super::{
 
 impl Run {
     /// A source before Kafka 3.0 does not show what a producer does after it has moved there. The EndTxn
-    /// request with which a cutover probes the producer aborts its open transaction without fencing it.
+    /// request with which a cutover probes the producer aborts its open transaction. The producer is not
+    /// fenced if the response is lost, or if its last transaction at the target was aborted.
     pub fn has_moves_to_old_source(&self) -> bool {
         self.faults.moves && self.source.vendor == Vendor::Kafka2
     }

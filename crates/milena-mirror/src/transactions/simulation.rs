@@ -100,6 +100,7 @@ const CASES: &[&str] = &[
     "compaction",
     "coordinator reloaded",
     "ended during the cutover",
+    "fenced after a probe",
     "lost request",
     "lost response",
     "producer adopted",
@@ -291,7 +292,7 @@ impl Run {
                 self.source.log(topic).clean(fetched, is_compaction);
             }
             83..86 if self.faults.blank_anchors && !self.has_moves_to_old_source() => self.blank_anchor(id),
-            86.. if wants_cutover && !self.has_moves_to_old_source() => self.step_cutover(topic),
+            86.. if wants_cutover => self.step_cutover(topic),
             _ => {}
         }
     }

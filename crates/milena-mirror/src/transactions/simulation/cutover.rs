@@ -87,7 +87,7 @@ impl Run {
         }
         let Some(SourceTransaction { producer, state, .. }) = self.describe_at_source(id)? else {
             let idle = known.filter(|_| open.is_none() && stage == Stage::Holding);
-            return idle.map_or(Ok(()), |known| self.probe_producer(id, known));
+            return idle.map_or(Ok(()), |known| self.probe_within_limits(id, known));
         };
         let new_id = self.target.new_id();
         match open {
@@ -109,7 +109,7 @@ impl Run {
         }
     }
 
-    fn probe_producer(&mut self, id: Name, known: Producer) -> Result {
+    pub fn probe_producer(&mut self, id: Name, known: Producer) -> Result {
         let response = self.call(|source| source.end(id, known, false, Generation::First));
         self.trace(("probe", id, response));
         match response {

@@ -1,18 +1,32 @@
 //! The schedules in which the mirror is known not to keep a transaction atomic. The simulation avoids them.
 //! In each, a transactional id is used both through the target and directly at the source.
 
-use milena_coordinators::transactions::Transaction;
+use milena_coordinators::transactions::{Producer, State, Transaction};
 
 use super::{
-    Name, Run,
+    BUSY, Name, Result, Run,
     clients::{Client, Request},
     source::Vendor,
 };
 
 impl Run {
-    /// A source before Kafka 3.0 does not show what a producer does after it has moved there. The EndTxn
-    /// request with which a cutover probes the producer aborts its open transaction. The producer is not
-    /// fenced if the response is lost, or if its last transaction at the target was aborted.
+    /// A cutover's probe aborts a transaction that is open only at the source. Its producer is not fenced if a
+    /// message is lost, or if the id's last transaction at the target was aborted.
+    pub fn probe_within_limits(&mut self, id: Name, known: Producer) -> Result {
+        let there = self.source.ids.get(id).filter(|there| there.producer == known);
+        let aborts =
+            self.ledger.direct_ids.contains(id) && there.is_some_and(|there| there.state == State::Ongoing);
+        if aborts && self.target.describe(id).is_some_and(|here| here.state == State::CompleteAbort) {
+            return Err(BUSY);
+        }
+        let faults = self.faults;
+        self.faults.lost_messages &= !aborts;
+        let result = self.probe_producer(id, known);
+        self.faults = faults;
+        result
+    }
+
+    /// A source before Kafka 3.0 does not show what a producer with a blank anchor does after it has moved there.
     pub fn has_moves_to_old_source(&self) -> bool {
         self.faults.moves && self.source.vendor == Vendor::Kafka2
     }

@@ -1,0 +1,98 @@
+"""Cutover from a source before Kafka 3.0, where checking a producer's epoch can abort its transaction."""
+
+import struct
+from threading import Event
+
+import pytest
+
+from conftest import Admin
+from harness import wait
+from harness.mirror import ApacheKafka
+from harness.source_proxy import SourceProxy
+from harness.transactions import END_TXN, Transaction
+from test_mirror_groups import has_controller, mirroring
+from test_mirror_transactions import INVALID_PRODUCER_EPOCH, committed, fail_back, values
+
+pytestmark = [pytest.mark.own_broker, pytest.mark.long]
+
+
+@pytest.fixture(scope="module")
+def source():
+    with ApacheKafka("1.1.0") as server:
+        wait.until(lambda: has_controller(server), "the source's controller")
+        yield server
+
+
+def test_open_transaction_of_a_moved_producer_delays_the_cutover(source, name):
+    Admin(source.bootstrap).create(name)
+    with mirroring(source, name) as here:
+        here.has(source, name)
+        here.is_ready()
+        moved = Transaction(here, name)
+        moved.server = source
+        moved.write(name, b"first")
+        here.has(source, name)
+        here.set_serving("Here")
+        here.wait_for_condition("connected directly to the source")
+        assert moved.write(name, b"second").end(True) == 0
+        here.serves("Here")
+        assert values(here, name) == [b"first", b"second"]
+
+
+def test_cutover_fences_only_the_producers_whose_transactions_it_aborts(source, name):
+    Admin(source.bootstrap).create(name)
+    unmirrored = Admin(source.bootstrap).create(f"other-{name}")
+    with mirroring(source, name, keepSourceInStep=True) as here:
+        here.has(source, name)
+        idle = [Transaction(here, f"{name}-idle-{number}") for number in range(3)]
+        moved = [Transaction(here, f"{name}-moved-{number}") for number in range(2)]
+        for one, commit in ((moved[1], True), (idle[1], True), (idle[2], False)):
+            assert one.write(name, b"before").end(commit) == 0
+        for one in moved:
+            one.server = source
+            one.write(unmirrored, b"aborted")
+        here.cut()
+        for one in moved:
+            assert one.try_add(unmirrored) == INVALID_PRODUCER_EPOCH
+            one.server = here
+            assert one.try_add(name) != 0
+        for one in (*idle, Transaction(here, moved[1].id)):
+            assert one.write(name, b"after").end(True) == 0
+        fail_back(here)
+        assert values(here, name) == [b"before"] * 2 + [b"after"] * 4
+        assert committed(source, name) == committed(here, name)
+
+
+class SourceThatHoldsEnds(SourceProxy):
+    """Holds EndTxn responses until `released` is set."""
+
+    def __init__(self, broker):
+        super().__init__(broker)
+        self.received, self.released = Event(), Event()
+
+    def rewrite(self, request, response):
+        if struct.unpack_from(">h", request) == (END_TXN,):
+            self.received.set()
+            self.released.wait(wait.PATIENCE)
+        return super().rewrite(request, response)
+
+
+def test_producer_is_fenced_even_if_the_cutover_is_canceled(source, name):
+    Admin(source.bootstrap).create(name)
+    unmirrored = Admin(source.bootstrap).create(f"other-{name}")
+    with SourceThatHoldsEnds(source) as proxy, mirroring(proxy, name) as here:
+        here.has(source, name)
+        moved = Transaction(here, name)
+        moved.server = source
+        moved.write(unmirrored, b"aborted")
+        here.set_serving("Here")
+        wait.until(proxy.received.is_set, "the probe")
+        here.set_serving("Source")
+        # This request waits until the attempt has ended.
+        moved.server = here
+        moved.add(name)
+        proxy.released.set()
+        assert moved.end(True) != 0
+        assert Transaction(here, name).write(name, b"successor").end(True) == 0
+        here.cut()
+        assert values(here, name) == [b"successor"]

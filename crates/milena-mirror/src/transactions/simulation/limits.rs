@@ -4,7 +4,7 @@
 use milena_coordinators::transactions::{Producer, State, Transaction};
 
 use super::{
-    BUSY, Name, Result, Run,
+    BUSY, MIRRORED, Name, Result, Run,
     clients::{Client, Request},
     source::Vendor,
 };
@@ -65,6 +65,13 @@ impl Run {
     pub fn finish_direct_requests(&mut self) {
         for id in &self.ledger.direct_ids {
             self.source.write_markers(id);
+        }
+        // Their records must have arrived too. Otherwise the cutover can adopt a producer just before its
+        // transaction times out, and then fetch the records together with their abort marker.
+        if !self.ledger.direct_ids.is_empty() {
+            for topic in MIRRORED {
+                self.fetch(topic, usize::MAX);
+            }
         }
     }
 }

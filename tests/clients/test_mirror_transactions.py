@@ -25,7 +25,7 @@ from test_mirror_topics import AUTHORIZERS, CREATE_ACLS, WITH_ACLS, ask
 pytestmark = pytest.mark.own_broker
 
 BOTH = (0, 1)
-FIND_COORDINATOR = 10
+FIND_COORDINATOR, DESCRIBE_TRANSACTIONS = 10, 65
 COORDINATOR_NOT_AVAILABLE, GROUP_AUTHORIZATION_FAILED, POLICY_VIOLATION, INVALID_PRODUCER_EPOCH = 15, 30, 44, 47
 RELEASED = os.environ.get("MILENA_RELEASED_BIN")
 
@@ -221,6 +221,34 @@ def test_transaction_that_the_source_has_ended_is_not_carried(source, name):
         here.cut()
         assert fenced.end(True) != 0
         assert [values(here, name, 0), values(here, name, 1), values(here, local)] == [[b"resumed"]] * 3
+
+
+class SourceThatStartsASuccessor(SourceProxy):
+    """Fences the producer of `id` just before the source first describes the transactional id `trigger`."""
+
+    def __init__(self, broker, id, trigger):
+        super().__init__(broker)
+        self.id, self.trigger, self.successor = id, trigger.encode(), None
+
+    def rewrite_request(self, request):
+        if struct.unpack_from(">h", request) == (DESCRIBE_TRANSACTIONS,) and self.trigger in request:
+            self.successor = self.successor or Transaction(self.broker, self.id)
+        return request
+
+
+def test_transaction_with_only_offsets_is_not_carried_if_it_is_fenced_during_the_cutover(own_broker, name):
+    Admin(own_broker.bootstrap).create(name)
+    # The mirror asks about an idle id of the source only in the cutover's last phase.
+    idle = Transaction(own_broker, f"{name}-idle")
+    with SourceThatStartsASuccessor(own_broker, name, idle.id) as proxy, mirroring(proxy, name) as here:
+        here.has(own_broker, name)
+        fenced = Transaction(here, name).send_offset(name, name, 1)
+        running = Transaction(here, f"{name}-running").send_offset(f"{name}-running", name, 1)
+        here.cut()
+        assert fenced.end(True) == INVALID_PRODUCER_EPOCH
+        proxy.successor.server = here
+        for one in (running, proxy.successor):
+            assert one.write(name, b"after").end(True) == 0
 
 
 @pytest.mark.parametrize("then", ["commit", "successor"])

@@ -13,7 +13,7 @@ use milena_coordinators::transactions::{Adopt, Error, Producer, State, Topics, T
 use milena_mirror::{
     coordinators::Stage,
     transactions::{
-        cutover::{is_being_ended, is_ending_at_source},
+        cutover::{is_being_ended, is_ending_at_source, needs_comparison},
         follow::producer_update,
         scope::{delays_failback, involves_source},
     },
@@ -101,12 +101,9 @@ impl CoordinatorLink {
             };
             let mut ids: Vec<_> =
                 listed.transaction_states.into_iter().map(|one| one.transactional_id).collect();
-            // In the cutover's `Holding` stage, skip the transactional ids that have an open transaction. In
-            // that stage the mirror no longer copies transaction markers from the source, so the partition
-            // leaders check those transactions instead.
-            ids.retain(|id| match open.contains_key(id.as_str()) {
-                true => stage != Stage::Holding,
-                false => here.contains_key(id.as_str()) || (takes_over && is_new_here(id)),
+            ids.retain(|id| match open.get(id.as_str()) {
+                Some(transaction) => needs_comparison(transaction, stage, self.is_mirrored(&image)),
+                None => here.contains_key(id.as_str()) || (takes_over && is_new_here(id)),
             });
             for ids in ids.chunks(IDS_AT_A_TIME) {
                 keep_first_error(

@@ -5,13 +5,21 @@ use milena_crds::mirror::{MirrorPlan, Phase};
 use milena_records::Batches;
 
 use crate::{
-    coordinators::SourceOutcome,
+    coordinators::{SourceOutcome, Stage},
     records::{Blocker, LogProducer, OpenTransaction},
 };
 
 /// Returns whether a transaction is committing or aborting, and its markers are not all written yet.
 pub fn is_being_ended(transaction: &Transaction) -> bool {
     transaction.is_in_doubt || transaction.state.is_ending()
+}
+
+/// Returns whether a coordinator compares an open transaction with the source's state of its transactional id.
+/// In `Holding`, anchors have their own check, and the leaders of mirrored partitions check their transactions.
+/// That leaves the transactions that have only group offsets.
+pub fn needs_comparison(here: &Transaction, stage: Stage, is_mirrored: impl Fn(&str) -> bool) -> bool {
+    stage != Stage::Holding
+        || (here.anchor.is_none() && !here.partitions.keys().any(|name| is_mirrored(name)))
 }
 
 /// Returns a local transaction that keeps its partition from being ready, because it has timed out since its

@@ -10,7 +10,7 @@ use milena_records::BatchBuilder;
 use rand::Rng as _;
 
 use super::{
-    BUSY, IDS, MIRRORED, Name, Result, Run,
+    BUSY, IDS, MIRRORED, Name, OFFSETS_TOPIC, Result, Run,
     clients::{Client, Request},
     is_mirrored,
     log::Batch,
@@ -22,7 +22,8 @@ use crate::{
     transactions::{
         cutover::{
             CarriedStep, ends_open_transaction, first_ending, is_abort_unexpected, is_being_ended,
-            is_ending_at_source, is_final_check, is_planned, is_same_transaction, needs_confirmation,
+            is_ending_at_source, is_final_check, is_planned, is_same_transaction, needs_comparison,
+            needs_confirmation,
         },
         follow::{Ending, producer_update},
         requests::adoption,
@@ -86,12 +87,15 @@ impl Run {
             }
         }
         let Some(SourceTransaction { producer, state, .. }) = self.describe_at_source(id)? else {
+            if open.as_ref().is_some_and(|open| self.carries_fenced_offsets(id, open)) {
+                return Err(BUSY);
+            }
             let idle = known.filter(|_| open.is_none() && stage == Stage::Holding);
             return idle.map_or(Ok(()), |known| self.probe_within_limits(id, known));
         };
         let new_id = self.target.new_id();
         match open {
-            Some(_) if stage == Stage::Holding => Ok(()),
+            Some(open) if !needs_comparison(&open, stage, is_mirrored) => Ok(()),
             Some(open) if open.anchor.is_some() => self.follow_anchor(id),
             Some(open) => self
                 .apply(Ending::of_unanchored(id, &open, producer, Some(state), new_id, is_mirrored), &open),
@@ -283,5 +287,31 @@ impl Run {
             carried.on_ended_at_source();
         }
         assert!(carried.is_finished(), "write-back waits forever for {carried:?}");
+    }
+}
+
+/// Random runs rarely reach this schedule.
+#[test]
+fn transaction_with_only_offsets_here_is_fenced_after_the_first_check() {
+    for vendor in [Vendor::Kafka3, Vendor::Milena] {
+        let (mut run, id) = (Run::new(0, false), "first");
+        (run.source.vendor, run.generation, run.faults.successors) = (vendor, Generation::First, true);
+        let client = Client { producer: run.handle(Client::new(id)).unwrap(), ..Client::new(id) };
+        run.handle(Client { next: Request::Add(OFFSETS_TOPIC), ..client }).unwrap();
+        run.enter(Phase::Draining);
+        run.follow_id(id).unwrap();
+        for next in [Request::Add("a"), Request::Produce("a"), Request::Init(None)] {
+            run.send(Client { next, is_direct: true, ..client });
+        }
+        run.finish_direct_requests();
+        run.enter(Phase::Holding);
+        for topic in MIRRORED.repeat(20) {
+            run.target.write_markers();
+            run.step_cutover(topic);
+        }
+        assert!(run.target.is_cut_over);
+        run.send(Client { next: Request::End { is_commit: true }, ..client });
+        run.heal();
+        run.check_outcomes();
     }
 }

@@ -4,7 +4,7 @@
 use milena_coordinators::transactions::{Producer, State, Transaction};
 
 use super::{
-    BUSY, MIRRORED, Name, Result, Run,
+    BUSY, MIRRORED, Name, OFFSETS_TOPIC, Result, Run,
     clients::{Client, Request},
     source::Vendor,
 };
@@ -24,6 +24,15 @@ impl Run {
         let result = self.probe_producer(id, known);
         self.faults = faults;
         result
+    }
+
+    /// A source before Kafka 3.0 does not show that it has fenced a transaction that has only group offsets at the
+    /// target. After the cutover, its producer can commit it without the records that it wrote at the source.
+    pub fn carries_fenced_offsets(&self, id: Name, here: &Transaction) -> bool {
+        self.source.vendor == Vendor::Kafka2
+            && self.ledger.direct_ids.contains(id)
+            && here.partitions.keys().all(|name| &**name == OFFSETS_TOPIC)
+            && self.source.ids[id].producer != here.producer
     }
 
     /// A source before Kafka 3.0 does not show what a producer with a blank anchor does after it has moved there.

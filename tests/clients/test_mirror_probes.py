@@ -9,9 +9,9 @@ from conftest import Admin
 from harness import wait
 from harness.mirror import ApacheKafka
 from harness.source_proxy import SourceProxy
-from harness.transactions import END_TXN, Transaction
+from harness.transactions import CONCURRENT_TRANSACTIONS, END_TXN, Transaction
 from test_mirror_groups import has_controller, mirroring
-from test_mirror_transactions import INVALID_PRODUCER_EPOCH, committed, fail_back, values
+from test_mirror_transactions import INVALID_PRODUCER_EPOCH, committed, fail_back, try_once, values
 
 pytestmark = [pytest.mark.own_broker, pytest.mark.long]
 
@@ -64,17 +64,41 @@ def test_cutover_fences_only_the_producers_whose_transactions_it_aborts(source, 
 
 
 class SourceThatHoldsEnds(SourceProxy):
-    """Holds EndTxn responses until `released` is set."""
+    """Holds EndTxn requests until `released` is set."""
 
     def __init__(self, broker):
         super().__init__(broker)
         self.received, self.released = Event(), Event()
 
-    def rewrite(self, request, response):
+    def rewrite_request(self, request):
         if struct.unpack_from(">h", request) == (END_TXN,):
             self.received.set()
             self.released.wait(wait.PATIENCE)
-        return super().rewrite(request, response)
+        return request
+
+
+def cancel_cutover_during_probe(here, proxy, transaction, topic):
+    """Lets the probe reach the source only after the attempt has ended, and the producer has tried to add `topic`."""
+    proxy.received.clear()
+    proxy.released.clear()
+    here.set_serving("Here")
+    wait.until(proxy.received.is_set, "the probe")
+    here.set_serving("Source")
+    # This request waits until the attempt has ended.
+    assert try_once(here, transaction, "add", topic) == CONCURRENT_TRANSACTIONS
+    proxy.released.set()
+
+
+def test_late_probe_does_not_abort_the_next_transaction(source, name):
+    Admin(source.bootstrap).create(name)
+    with SourceThatHoldsEnds(source) as proxy, mirroring(proxy, name) as here:
+        here.has(source, name)
+        proxy.released.set()
+        transaction = Transaction(here, name)
+        assert transaction.write(name, b"aborted").end(False) == 0
+        cancel_cutover_during_probe(here, proxy, transaction, name)
+        assert transaction.write(name, b"first").write(name, b"second").end(True) == 0
+        assert values(here, name) == [b"first", b"second"]
 
 
 def test_producer_is_fenced_even_if_the_cutover_is_canceled(source, name):
@@ -85,14 +109,9 @@ def test_producer_is_fenced_even_if_the_cutover_is_canceled(source, name):
         moved = Transaction(here, name)
         moved.server = source
         moved.write(unmirrored, b"aborted")
-        here.set_serving("Here")
-        wait.until(proxy.received.is_set, "the probe")
-        here.set_serving("Source")
-        # This request waits until the attempt has ended.
+        cancel_cutover_during_probe(here, proxy, moved, name)
         moved.server = here
-        moved.add(name)
-        proxy.released.set()
-        assert moved.end(True) != 0
+        assert moved.try_add(name) == INVALID_PRODUCER_EPOCH
         assert Transaction(here, name).write(name, b"successor").end(True) == 0
         here.cut()
         assert values(here, name) == [b"successor"]

@@ -11,7 +11,10 @@ use futures::future::join_all;
 use kafka_protocol::{ResponseError, messages::InitProducerIdRequest};
 use milena_admin::Connection;
 use milena_coordinators::transactions::Producer;
-use milena_mirror::transactions::{cutover::is_abort_unexpected, requests::adoption};
+use milena_mirror::{
+    coordinators::Stage,
+    transactions::{cutover::is_abort_unexpected, requests::adoption},
+};
 use milena_node::coordinators::new_producer_id;
 use tokio::time::{Instant, sleep};
 use tracing::warn;
@@ -77,8 +80,11 @@ impl CoordinatorLink {
         producer: Producer,
         fencing: Option<InitProducerIdRequest>,
     ) -> Result<bool, Unfinished> {
-        // If the cutover attempt ends first, proxied commits and new producers must still wait for this task.
+        // If the cutover attempt ends first, the id's proxied requests must still wait for this task.
         let _lock = self.lock_ending(id).map_err(|_| still_ending(id))?;
+        if self.stage() != Stage::Holding {
+            return Err(Unfinished::because("the cutover attempt has ended"));
+        }
         let code = connection.ask(&probe(id, producer), PROBE_VERSION).await?.error_code;
         match ResponseError::try_from_code(code) {
             Some(ResponseError::InvalidTxnState | ResponseError::InvalidProducerIdMapping) => {

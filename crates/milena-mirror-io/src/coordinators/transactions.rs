@@ -238,6 +238,11 @@ impl CoordinatorProxy {
         let id = request.id.as_str();
         let counted = self.admit(id).await?;
         let link = &counted.0;
+        // An EndTxn request that is still in flight, such as the probe of a canceled cutover, would end the
+        // transaction that this request begins.
+        if link.ending.lock().contains(id) {
+            return Err(Error::ConcurrentTransactions.into());
+        }
         if link.is_aborting(id, request.producer).await? {
             return Err(Error::ProducerFenced.into());
         }

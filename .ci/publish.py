@@ -82,7 +82,7 @@ def upload(registry: str, crates: list[Crate]) -> bool:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("owner", help="your user or team, which must own every crate that already exists")
+    parser.add_argument("owner", help="your login, which must own every crate that already exists")
     parser.add_argument("--registry", default="crates-io", help="a registry with CARGO_REGISTRIES_<NAME>_INDEX set")
     parser.add_argument("--wait", type=int, default=600, help="seconds to wait at the rate limit (%(default)s)")
     parser.add_argument("--no-verify", action="store_true", help="do not compile the packages first")

@@ -115,7 +115,7 @@ SPEC_CHANGES = [
     ("KafkaConnect", "remove spec.user", {"user": "missing"}, {}),
     ("KafkaConnect", "only has these listeners: apps", {"listener": "mistyped"}, {"listener": "apps"}),
     ("KafkaTopic", "set spec.cluster to another NAMESPACE/NAME", {"cluster": "kafka/mistyped"}, {}),
-    ("KafkaTopic", "with __: choose a different name", {"topicName": "__mine"}, {"topicName": "mine"}),
+    ("KafkaTopic", "is reserved, .* a different name", {"topicName": "__mine"}, {"topicName": "mine"}),
     ("KafkaTopic", "kafka/orders: choose a different name", {"topicName": "orders"}, {"topicName": "sales"}),
     ("KafkaUser", "by the cluster: choose a different name", {"userName": "ANONYMOUS"}, {"userName": "alice"}),
 ]

@@ -87,7 +87,7 @@ impl Run {
             }
         }
         let Some(SourceTransaction { producer, state, .. }) = self.describe_at_source(id)? else {
-            if open.as_ref().is_some_and(|open| self.carries_fenced_offsets(id, open)) {
+            if open.as_ref().is_some_and(|open| self.carries_fenced_transaction(id, open)) {
                 return Err(BUSY);
             }
             let idle = known.filter(|_| open.is_none() && stage == Stage::Holding);

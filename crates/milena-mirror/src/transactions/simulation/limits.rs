@@ -1,10 +1,12 @@
 //! The schedules in which the mirror is known not to keep a transaction atomic. The simulation avoids them.
 //! In each, a transactional id is used both through the target and directly at the source.
+//!
+//! The model also has no late requests, no client requests in `Holding`, and no check of the logs in `Draining`.
 
 use milena_coordinators::transactions::{Producer, State, Transaction};
 
 use super::{
-    BUSY, MIRRORED, Name, OFFSETS_TOPIC, Result, Run,
+    BUSY, MIRRORED, Name, Result, Run,
     clients::{Client, Request},
     source::Vendor,
 };
@@ -26,13 +28,19 @@ impl Run {
         result
     }
 
-    /// A source before Kafka 3.0 does not show that it has fenced a transaction that has only group offsets at the
-    /// target. After the cutover, its producer can commit it without the records that it wrote at the source.
-    pub fn carries_fenced_offsets(&self, id: Name, here: &Transaction) -> bool {
+    /// A source before Kafka 3.0 has fenced an open transaction, and none of the mirrored partitions that it has at
+    /// the target shows that. After the cutover, its producer can commit without the partitions that it added at
+    /// the source.
+    pub fn carries_fenced_transaction(&self, id: Name, here: &Transaction) -> bool {
+        let shows_fencing = |topic: Name| {
+            let last = self.source.logs[topic].producers.get(&here.producer.id);
+            here.partitions.contains_key(topic)
+                && last.is_some_and(|last| last.producer.epoch > here.producer.epoch)
+        };
         self.source.vendor == Vendor::Kafka2
             && self.ledger.direct_ids.contains(id)
-            && here.partitions.keys().all(|name| &**name == OFFSETS_TOPIC)
             && self.source.ids[id].producer != here.producer
+            && !MIRRORED.into_iter().any(shows_fencing)
     }
 
     /// A source before Kafka 3.0 does not show what a producer with a blank anchor does after it has moved there.
@@ -56,7 +64,8 @@ impl Run {
     }
 
     /// If no marker shows the outcome, the next producer epoch counts as proof of a commit. A producer that has
-    /// moved to the source can also reach that epoch after an abort.
+    /// moved to the source can also reach that epoch after an abort. The simulation runs this schedule, but hides
+    /// the source's description from the decision if the true outcome is an abort.
     pub fn may_mistake_abort(&self, id: Name, here: &Transaction) -> bool {
         self.faults.moves
             && here.anchor.is_some()

@@ -8,11 +8,12 @@ use crate::cluster::diff::contains;
 use crate::cluster::rollout_record::Record;
 use crate::cluster::template_revisions::choose;
 
-const RELEASES: [(&str, &str); 4] = [
+const RELEASES: [(&str, &str); 5] = [
     ("0.1.0-a8ec6f4", include_str!("../../../tests/releases/0.1.0-a8ec6f4.json")),
     ("0.1.0-90a49e8", include_str!("../../../tests/releases/0.1.0-90a49e8.json")),
     ("0.2.0", include_str!("../../../tests/releases/0.2.0.json")),
     ("0.2.1", include_str!("../../../tests/releases/0.2.1.json")),
+    ("0.2.2", include_str!("../../../tests/releases/0.2.2.json")),
 ];
 const LOCAL_IMAGE: &str = "milena.dev/broker:dev";
 

@@ -115,9 +115,14 @@ class Cluster:
     def objects(self):
         return sorted(path.name for path in files(self.bucket, "topics/*/*/*.segment"))
 
+    def manifests(self):
+        return [json.loads(path.read_text()) for path in files(self.bucket, "topics/*/*/manifest.json")]
+
+    def is_paged(self):
+        return any(manifest["format"] > 1 for manifest in self.manifests())
+
     def named_objects(self):
-        manifests = [json.loads(path.read_text()) for path in files(self.bucket, "topics/*/*/manifest.json")]
-        return sorted(segment["id"] for manifest in manifests for segment in manifest["segments"])
+        return sorted(segment["id"] for manifest in self.manifests() for segment in manifest["segments"])
 
     def bytes_on_disks(self):
         try:
@@ -692,4 +697,9 @@ def test_every_record_is_accounted_for_while_leaders_are_killed(cluster, faults)
     state = {record.key: record.value for record in three.admin.read_all(keyed)}
     assert {key: state.get(key) for key in updates.state} == updates.state
     wait.until(lambda: "compacted in the bucket" in three.brokers.output(), "a cleaning")
-    wait.until(lambda: three.objects() == three.named_objects(), "leftovers to go")
+    wait.until(lambda: three.is_paged() or three.objects() == three.named_objects(), "leftovers to go")
+    if three.is_paged():
+        # A paged manifest is only swept daily, and `named_objects` reads no pages.
+        milena("backup", "downgrade", f"file://{three.bucket}")
+        three.brokers.restart()
+        wait.until(lambda: three.objects() == three.named_objects(), "leftovers to go")

@@ -189,6 +189,12 @@ impl<'a> Bundler<'a> {
             }
             ("pattern", Json::String(pattern)) if self.is_supported(pattern)? => pattern.as_str().into(),
             ("required" | "type", Json::Array(names)) => distinct_names(names),
+            // The registry accepts any number, but the arithmetic in `jsonschema` overflows unless the
+            // divisor is positive.
+            ("multipleOf", Json::Number(digits)) => {
+                let divisor = Json::Number(digits.trim_start_matches('-').to_owned()).to_value()?;
+                return Ok((divisor.as_f64() != Some(0.0)).then_some(divisor));
+            }
             ("type" | "enum" | "const" | "uniqueItems" | "multipleOf", _)
             | ("minimum" | "maximum" | "exclusiveMinimum" | "exclusiveMaximum", _) => value.to_value()?,
             // The remaining numeric keywords, such as `maxLength`, are counts. Drop a negative or fractional

@@ -261,6 +261,12 @@ fn records_are_validated_by_the_draft_of_their_schema() {
         // A duplicate in `required` and a non-array `examples` violate the meta-schema, but Confluent's
         // registry accepts them.
         ("{'required':['a','a'],'examples':'x'}", "{'a':1}", "{}"),
+        // The sign of `multipleOf` has no effect, and 0 is not validated.
+        ("{'multipleOf':-2}", "4", "3"),
+        ("{'multipleOf':-0.5}", "1.5", "1.2"),
+        ("{'multipleOf':0,'maximum':1}", "1", "2"),
+        ("{'multipleOf':-0.0,'maximum':1}", "1", "2"),
+        ("{'multipleOf':1e-400,'maximum':1}", "1", "2"),
     ];
     for (text, valid, invalid) in rows {
         let schema = parse(Json, text);

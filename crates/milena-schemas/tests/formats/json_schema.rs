@@ -313,6 +313,13 @@ fn patterns_follow_java_syntax() {
 }
 
 #[test]
+fn pattern_whose_length_overflows_is_not_validated() {
+    let schema = parse(Json, "{'pattern':'((a{2147483647}){2147483647}){2147483647}','maxLength':1}");
+    assert_round_trips(&schema, "'a'", br#""a""#);
+    assert!(schema.encode(1, &quoted("'aa'"), None).is_err());
+}
+
+#[test]
 fn only_schemas_of_strings_accept_unquoted_text() {
     for (format, text, line, is_string) in [
         (Json, "{'required':['id']}", "{'di':1}", false),

@@ -243,6 +243,22 @@ def test_stale_replica_wins_over_empty_disks_and_health_reports_the_loss(start_b
     assert (notice["broker"], notice["reason"]) == (3, "UncleanElection")
 
 
+def test_health_lists_and_counts_elections_by_partition(start_broker, tmp_path):
+    cluster = Cluster(start_broker, tmp_path, "no bucket", [[1, 2]] * 12)
+    cluster.write(b"kept")
+    cluster.control("stop", 2)
+    cluster.write(b"lost")
+    cluster.control("stop", 1)
+    cluster.control("start", 2)
+    cluster.elect()
+    cluster.control("start", 1)
+    wait_healthy(cluster)
+    report = cluster.wait_for_health("may have lost records in 12 partitions")
+    assert [int(it) for it in re.findall(r"orders-(\d+):", report)] == cluster.partitions
+    notices = json.loads(milena("-b", cluster.bootstrap, "health", "-o", "json"))["elections"]
+    assert [(it["topic"], it["partition"]) for it in notices] == [("orders", it) for it in cluster.partitions]
+
+
 def delete_records(address, offset):
     with messages.Client(address) as client:
         topics = [{"Name": "orders", "Partitions": [{"PartitionIndex": 0, "Offset": offset}]}]

@@ -8,7 +8,7 @@ use kafka_protocol::{
     },
     protocol::StrBytes,
 };
-use milena_admin::{BrokerCondition, CONDITIONS_TAG, ELECTIONS_TAG, HOLDS_TAG};
+use milena_admin::{BrokerCondition, CONDITIONS_TAG, ELECTIONS_TAG, ElectionNotice, HOLDS_TAG};
 use milena_auth::acl::AclOperation;
 use milena_node::{coordinators::Coordinators, peers::Peers};
 
@@ -82,7 +82,7 @@ pub async fn handle(
         && call.is_allowed_on_cluster(AclOperation::Describe).await
     {
         let elections = Box::pin(health::elections(&peers.node)).await;
-        response.unknown_tagged_fields.insert(ELECTIONS_TAG, BrokerCondition::encode(&elections));
+        response.unknown_tagged_fields.insert(ELECTIONS_TAG, ElectionNotice::encode(&elections));
     }
     response
         .with_cluster_authorized_operations(may)

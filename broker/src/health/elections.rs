@@ -4,10 +4,10 @@ use std::{sync::Arc, time::Duration};
 
 use futures::{StreamExt as _, stream};
 use k8s_openapi::jiff::Timestamp;
-use milena_admin::BrokerCondition;
+use milena_admin::ElectionNotice;
 use milena_archive::tier::HistoryEnd;
 use milena_node::node::Node;
-use milena_reasons::{Reason, condition_type::ELECTION};
+use milena_reasons::Reason;
 use milena_replicas::{HistorySource, Partition, RecoveryReport, clock};
 use tokio::time::{Instant, timeout_at};
 
@@ -20,23 +20,24 @@ const MAX_CONCURRENT: usize = 16;
 /// Time for which an election is reported, in milliseconds.
 const REPORT_MS: i64 = 24 * 60 * 60 * 1000;
 
-/// Returns one entry for each partition and finding. Every message starts with the partition's name.
-pub async fn elections(node: &Node) -> Vec<BrokerCondition> {
+/// Returns one notice for each partition and finding.
+pub async fn elections(node: &Node) -> Vec<ElectionNotice> {
     let (view, deadline) = (node.view(), Instant::now() + BUCKET_TIMEOUT);
-    let (mut messages, mut lookups) = (Vec::new(), Vec::new());
+    let (mut notices, mut lookups) = (Vec::new(), Vec::new());
     for replica in
         view.hosted.replicas().filter(|replica| replica.state().leader.is_none()).take(MAX_PARTITIONS)
     {
         let end = describe_end(Some(HistoryEnd::of_log(&replica.reader())));
-        messages.push((Reason::SurvivingRecords, format!("{}: this replica {end}", replica.name())));
+        notices.push(notice(node, replica, Reason::SurvivingRecords, &format!("this replica {end}")));
         let first_live =
             replica.state().replicas.iter().copied().find(|id| view.image.live_broker(*id).is_some());
         if first_live == Some(node.id) && (replica.is_tiered() || replica.is_backed_up()) {
-            lookups.push(describe_bucket(Arc::clone(replica), deadline));
+            lookups.push(describe_bucket(node, Arc::clone(replica), deadline));
         }
     }
-    messages
-        .extend(view.hosted.replicas().flat_map(|replica| describe_outcomes(replica)).take(MAX_PARTITIONS));
+    notices.extend(
+        view.hosted.replicas().flat_map(|replica| describe_outcomes(node, replica)).take(MAX_PARTITIONS),
+    );
     for lost in milena_archive_io::lost_records(node) {
         let (first, last, time) =
             (lost.offsets.start, lost.offsets.end.saturating_sub(1), format_time(lost.restore_point_ms));
@@ -45,20 +46,19 @@ pub async fn elections(node: &Node) -> Vec<BrokerCondition> {
             false => format!("{}-{}: offsets {first}-{last}", lost.topic, lost.partition),
         };
         let message = format!("{subject} were lost, but the restore point of {time} still has them");
-        messages.push((Reason::RecordsLost, message));
+        notices.push(ElectionNotice::new(node.id, &lost.topic, lost.partition, Reason::RecordsLost, message));
     }
     let in_bucket: Vec<_> = stream::iter(lookups).buffer_unordered(MAX_CONCURRENT).collect().await;
-    messages.extend(in_bucket.into_iter().flatten().map(|message| (Reason::SurvivingRecords, message)));
-    let condition = |(reason, message): (Reason, String)| BrokerCondition {
-        broker: node.id,
-        kind: ELECTION.to_owned(),
-        reason: reason.to_string(),
-        message,
-    };
-    messages.into_iter().map(condition).collect()
+    notices.extend(in_bucket.into_iter().flatten());
+    notices
 }
 
-async fn describe_bucket(replica: Arc<Partition>, deadline: Instant) -> Option<String> {
+fn notice(node: &Node, replica: &Partition, reason: Reason, finding: &str) -> ElectionNotice {
+    let message = format!("{}: {finding}", replica.name());
+    ElectionNotice::new(node.id, &replica.topic, replica.index, reason, message)
+}
+
+async fn describe_bucket(node: &Node, replica: Arc<Partition>, deadline: Instant) -> Option<ElectionNotice> {
     let found = match timeout_at(deadline, Box::pin(replica.archived()?.read_ends())).await {
         Ok(Ok(ends)) => format!(
             "in the bucket, the tiered log {}, and the newest restore point {}",
@@ -68,7 +68,7 @@ async fn describe_bucket(replica: Arc<Partition>, deadline: Instant) -> Option<S
         Ok(Err(error)) => format!("the bucket cannot be read: {error}"),
         Err(_) => format!("the bucket cannot be read within {BUCKET_TIMEOUT:?}"),
     };
-    Some(format!("{}: {found}", replica.name()))
+    Some(notice(node, &replica, Reason::SurvivingRecords, &found))
 }
 
 fn describe_end(end: Option<HistoryEnd>) -> String {
@@ -76,13 +76,13 @@ fn describe_end(end: Option<HistoryEnd>) -> String {
         .map_or_else(|| "has no records".to_owned(), |end| format!("ends at {end}"))
 }
 
-fn describe_outcomes(replica: &Partition) -> Vec<(Reason, String)> {
+fn describe_outcomes(node: &Node, replica: &Partition) -> Vec<ElectionNotice> {
     let reports = replica.recovery_reports().into_iter().rev();
     let recent = reports.filter(|report| clock::now_ms().saturating_sub(report.recovery.time_ms) < REPORT_MS);
-    recent.map(|report| describe_outcome(replica, &report)).collect()
+    recent.map(|report| describe_outcome(node, replica, &report)).collect()
 }
 
-fn describe_outcome(replica: &Partition, report: &RecoveryReport) -> (Reason, String) {
+fn describe_outcome(node: &Node, replica: &Partition, report: &RecoveryReport) -> ElectionNotice {
     let recovery = report.recovery;
     let aborted = report.aborted.iter().min_by_key(|one| one.first_offset).map(|first| {
         format!(
@@ -97,9 +97,8 @@ fn describe_outcome(replica: &Partition, report: &RecoveryReport) -> (Reason, St
         HistorySource::RestorePoint => "the newest restore point",
         _ => "this replica's log",
     };
-    let message = format!(
-        "{}: the election at {}{} kept {source} up to {}. Any records that leader epochs below {} wrote from offset {} on are lost{}",
-        replica.name(),
+    let finding = format!(
+        "the election at {}{} kept {source} up to {}. Any records that leader epochs below {} wrote from offset {} on are lost{}",
         format_time(recovery.time_ms - recovery.time_ms % 1000),
         if recovery.skipped_bucket { " continued without the bucket, and" } else { "" },
         recovery.kept,
@@ -107,7 +106,8 @@ fn describe_outcome(replica: &Partition, report: &RecoveryReport) -> (Reason, St
         recovery.kept.offset,
         aborted.unwrap_or_default()
     );
-    (if recovery.is_unclean { Reason::UncleanElection } else { Reason::PossibleLoss }, message)
+    let reason = if recovery.is_unclean { Reason::UncleanElection } else { Reason::PossibleLoss };
+    notice(node, replica, reason, &finding)
 }
 
 fn format_time(time_ms: i64) -> String {

@@ -85,7 +85,7 @@ pub use health::{
 pub use integrity::{DamagedRange, ReplicaIntegrity, VERIFIED_FETCH_TAG};
 pub use log_dirs::{LogDir, Replica, TopicSize, topic_sizes};
 pub use mirrors::{Mirror, MirrorCondition, MirrorSwitch, MirroredTopic, PossiblyMissingRecords};
-pub use notices::{ELECTIONS_TAG, HOLDS_TAG};
+pub use notices::{ELECTIONS_TAG, ElectionNotice, HOLDS_TAG};
 pub use offsets::{OffsetSpec, Offsets};
 pub use quotas::{QuotaEntity, Quotas, parse_limit};
 pub use reader::{InOrder, Query, Reader, Start};

@@ -4,6 +4,8 @@
 use bytes::Bytes;
 use futures::future::join_all;
 use kafka_protocol::messages::DescribeClusterRequest;
+use milena_reasons::{Reason, condition_type::ELECTION};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use tokio::time::timeout;
 
 use crate::{BrokerCondition, Cluster, conditions::TIMEOUT};
@@ -11,8 +13,37 @@ use crate::{BrokerCondition, Cluster, conditions::TIMEOUT};
 /// Tagged field of DescribeCluster for a broker's holds, in the format of [`CONDITIONS_TAG`](crate::CONDITIONS_TAG).
 /// They have their own field because a hold does not make a cluster unhealthy.
 pub const HOLDS_TAG: i32 = 0x4d48;
-/// Tagged field of DescribeCluster for [`Cluster::elections`], in the same format.
+/// Tagged field of DescribeCluster for a JSON array of [`ElectionNotice`]s.
 pub const ELECTIONS_TAG: i32 = 0x4d45;
+
+/// What an unclean election of one partition would keep, or what an election has lost.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct ElectionNotice {
+    /// The topic's name.
+    pub topic: String,
+    /// The partition index, or -1 for the committed offsets of consumer groups.
+    pub partition: i32,
+    /// The broker's report.
+    #[serde(flatten)]
+    pub condition: BrokerCondition,
+}
+
+impl ElectionNotice {
+    /// Creates a broker's notice about a partition.
+    #[must_use]
+    pub fn new(broker: i32, topic: &str, partition: i32, reason: Reason, message: String) -> Self {
+        let condition =
+            BrokerCondition { broker, kind: ELECTION.to_owned(), reason: reason.to_string(), message };
+        ElectionNotice { topic: topic.to_owned(), partition, condition }
+    }
+
+    /// Encodes notices as the value of [`ELECTIONS_TAG`].
+    #[must_use]
+    pub fn encode(notices: &[ElectionNotice]) -> Bytes {
+        serde_json::to_vec(notices).unwrap_or_default().into()
+    }
+}
 
 impl Cluster {
     /// Returns the holds of these brokers. A broker reports none if it does not respond, or if the user may not
@@ -23,14 +54,14 @@ impl Cluster {
 
     /// Returns how far the surviving records of offline partitions reach, and what recent elections have lost.
     /// The entries are sorted by partition, with internal topics last. Brokers are skipped as by [`Cluster::holds`].
-    pub async fn elections(&self, brokers: &[i32]) -> Vec<BrokerCondition> {
-        let mut elections = self.notices(brokers, ELECTIONS_TAG).await;
-        elections.sort_by_cached_key(|entry| (entry.message.starts_with("__"), entry.message.clone()));
+    pub async fn elections(&self, brokers: &[i32]) -> Vec<ElectionNotice> {
+        let mut elections: Vec<ElectionNotice> = self.notices(brokers, ELECTIONS_TAG).await;
+        elections.sort_by_cached_key(|it| (it.topic.starts_with("__"), it.topic.clone(), it.partition));
         elections
     }
 
-    async fn notices(&self, brokers: &[i32], tag: i32) -> Vec<BrokerCondition> {
-        join_all(brokers.iter().map(|broker| self.notices_of(*broker, tag)))
+    async fn notices<T: DeserializeOwned>(&self, brokers: &[i32], tag: i32) -> Vec<T> {
+        join_all(brokers.iter().map(|broker| self.notices_of::<T>(*broker, tag)))
             .await
             .into_iter()
             .flatten()
@@ -38,7 +69,7 @@ impl Cluster {
             .collect()
     }
 
-    async fn notices_of(&self, broker: i32, tag: i32) -> Option<Vec<BrokerCondition>> {
+    async fn notices_of<T: DeserializeOwned>(&self, broker: i32, tag: i32) -> Option<Vec<T>> {
         let request = DescribeClusterRequest::default().with_unknown_tagged_field(tag, Bytes::new());
         let response = timeout(TIMEOUT, self.ask(broker, &request, i16::MAX)).await.ok()?.ok()?;
         serde_json::from_slice(response.unknown_tagged_fields.get(&tag)?).ok()

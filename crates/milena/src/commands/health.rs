@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use milena_admin::{
-    BrokerCondition, Cluster, Condition, Diagnosis, Health, UnhealthyPartition, group_unhealthy,
+    BrokerCondition, Cluster, Condition, Diagnosis, ElectionNotice, Health, UnhealthyPartition,
+    group_unhealthy,
 };
 use milena_reasons::Reason;
 use serde::Serialize;
@@ -52,7 +53,7 @@ struct HealthReport {
     /// What an unclean election would keep, or has lost. A past loss does not fail the command, because waiting
     /// does not fix it.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    elections: Vec<BrokerCondition>,
+    elections: Vec<ElectionNotice>,
 }
 
 pub async fn run(args: Args, connect: &Connect, cluster: &Cluster, out: &mut Out) -> CommandResult {
@@ -111,7 +112,7 @@ pub async fn run(args: Args, connect: &Connect, cluster: &Cluster, out: &mut Out
 
 impl HealthReport {
     fn election_lines(&self, is_wide: bool) -> Vec<String> {
-        let mut lines: Vec<String> = self.elections.iter().map(ToString::to_string).collect();
+        let mut lines: Vec<String> = self.elections.iter().map(|entry| entry.condition.to_string()).collect();
         if !is_wide && let omitted @ 1.. = lines.len().saturating_sub(MAX_ELECTION_LINES) {
             lines.truncate(MAX_ELECTION_LINES);
             lines.push(format!("and {omitted} more; `milena health -o wide` lists them"));
@@ -121,9 +122,9 @@ impl HealthReport {
 
     /// Returns a text such as "2 partitions" if any partition has an election entry with this reason.
     fn partitions_with(&self, reason: Reason) -> Option<String> {
-        let entries = self.elections.iter().filter(|entry| entry.reason == reason.as_str());
-        let names: BTreeSet<_> = entries.map(|entry| entry.message.split(':').next()).collect();
-        (!names.is_empty()).then(|| count(names.len(), "partition"))
+        let entries = self.elections.iter().filter(|entry| entry.condition.reason == reason.as_str());
+        let partitions: BTreeSet<_> = entries.map(|entry| (&entry.topic, entry.partition)).collect();
+        (!partitions.is_empty()).then(|| count(partitions.len(), "partition"))
     }
 
     fn verdict(&self, headlines: &[&str]) -> String {

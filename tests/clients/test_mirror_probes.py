@@ -7,13 +7,14 @@ import pytest
 
 from conftest import Admin
 from harness import wait
-from harness.mirror import ApacheKafka
+from harness.mirror import FETCH, ApacheKafka, offset
 from harness.source_proxy import SourceProxy
 from harness.transactions import CONCURRENT_TRANSACTIONS, END_TXN, Transaction
 from test_mirror_groups import has_controller, mirroring
 from test_mirror_transactions import INVALID_PRODUCER_EPOCH, committed, fail_back, try_once, values
 
 pytestmark = [pytest.mark.own_broker, pytest.mark.long]
+STALE_EPOCH = -1
 
 
 @pytest.fixture(scope="module")
@@ -115,3 +116,53 @@ def test_producer_is_fenced_even_if_the_cutover_is_canceled(source, name):
         assert Transaction(here, name).write(name, b"successor").end(True) == 0
         here.cut()
         assert values(here, name) == [b"successor"]
+
+
+class SourceWithLateMarkers(SourceProxy):
+    """Until `written` is set, EndTxn has no effect. The first one is confirmed, and later ones must wait for it."""
+
+    def __init__(self, broker):
+        super().__init__(broker)
+        self.ends, self.written, self.may_fetch = 0, Event(), Event()
+        self.may_fetch.set()
+
+    def rewrite_request(self, request):
+        if struct.unpack_from(">h", request) == (END_TXN,) and not self.written.is_set():
+            return request[:-3] + struct.pack(">h?", STALE_EPOCH, False)
+        return request
+
+    def rewrite(self, request, response):
+        (api,) = struct.unpack_from(">h", request)
+        if api == FETCH:
+            self.may_fetch.wait(wait.PATIENCE)
+        elif api == END_TXN and struct.unpack(">h?", request[-3:]) == (STALE_EPOCH, False):
+            self.ends += 1
+            return response[:-2] + struct.pack(">h", CONCURRENT_TRANSACTIONS if self.ends > 1 else 0)
+        return super().rewrite(request, response)
+
+
+@pytest.mark.parametrize("commit", [True, False])
+def test_cutover_fetches_markers_that_the_source_writes_late(source, name, commit):
+    Admin(source.bootstrap).create(name)
+    with SourceWithLateMarkers(source) as proxy, mirroring(proxy, name, keepSourceInStep=True) as here:
+        here.has(source, name)
+        # A partition without records of the transaction does not wait for its marker.
+        transaction = Transaction(here, name).add(name)
+        assert transaction.end(commit) == 0
+        here.set_serving("Here")
+        # Meanwhile, the partition's leader reads its final end offset.
+        wait.until(lambda: proxy.ends > 20, "repeated probes")
+        proxy.may_fetch.clear()
+        transaction.server = source
+        assert transaction.end(commit) == 0
+        wait.until(lambda: offset(source, name) == 1, "the marker")
+        proxy.written.set()
+        wait.until(
+            lambda: (status := here.status())["serving"] == "Here" or "CutGivenUp" in str(status), "the attempt to end"
+        )
+        proxy.may_fetch.set()
+        here.serves("Here")
+        assert offset(here, name) == 1
+        assert Transaction(here, name).write(name, b"after").end(True) == 0
+        fail_back(here)
+        assert committed(source, name) == committed(here, name) != []

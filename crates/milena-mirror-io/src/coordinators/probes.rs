@@ -5,17 +5,17 @@
 //! transaction open there, the probe aborts it without the producer's knowledge. The producer must then be
 //! fenced, or it could commit the rest of that transaction. Safety rule 15 lists the remaining risks.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures::future::join_all;
 use kafka_protocol::{ResponseError, messages::InitProducerIdRequest};
-use milena_admin::Connection;
+use milena_admin::{Connection, OffsetSpec};
 use milena_coordinators::transactions::Producer;
 use milena_mirror::{
     coordinators::Stage,
     transactions::{cutover::is_abort_unexpected, requests::adoption},
 };
-use milena_node::coordinators::new_producer_id;
+use milena_node::coordinators::{log_ends, new_producer_id};
 use tokio::time::{Instant, sleep};
 use tracing::warn;
 
@@ -33,6 +33,8 @@ use super::{
 const PROBE_VERSION: i16 = 0;
 /// Interval between attempts to fence a producer while the source writes its abort markers.
 const FENCING_INTERVAL: Duration = Duration::from_millis(2);
+/// Interval between checks of whether the mirrored partitions have fetched the source's last markers.
+const MARKERS_INTERVAL: Duration = Duration::from_millis(10);
 
 fn still_ending(id: &str) -> Unfinished {
     Unfinished::because(format!("transactional id {id} is still committing or aborting at the source"))
@@ -47,7 +49,38 @@ impl CoordinatorLink {
                 some.iter().map(|(id, producer)| self.probe_producer(id, **producer)).collect();
             join_all(probes).await.into_iter().for_each(|probed| keep_first_error(&mut outcome, probed));
         }
-        outcome
+        outcome?;
+        if here.is_empty() { Ok(()) } else { self.wait_for_markers().await }
+    }
+
+    /// Waits until the mirrored partitions have everything that the source has now.
+    ///
+    /// The source confirms EndTxn before it writes the markers, and only a probe shows that it has written them.
+    /// By then, a partition's leader may have read its final end offset. A cutover without the marker would
+    /// make the logs differ, which stops write-back.
+    async fn wait_for_markers(&self) -> Result<(), Unfinished> {
+        let (image, source) = (self.image(), self.mirror.source().await?);
+        let topics: Vec<_> = image.topics.values().filter(|topic| topic.follows(&self.mirror.name)).collect();
+        let names: Vec<&str> = topics.iter().map(|topic| &*topic.name).collect();
+        let there = source.offsets(&source.topics_named(&names).await?, OffsetSpec::Latest, false).await?;
+        let mut awaited = BTreeMap::new();
+        for topic in topics {
+            for index in 0..topic.partition_count() {
+                let end = there.get(&(topic.name.to_string(), index)).ok_or_else(|| {
+                    Unfinished::because(format!("{}-{index} has no leader at the source", topic.name))
+                })?;
+                awaited.insert((topic.name.clone(), index), *end);
+            }
+        }
+        // Wait here instead of failing, because the next try would send every probe again.
+        loop {
+            let here = log_ends(&self.relay.coordinators, awaited.keys()).await;
+            awaited.retain(|partition, end| here.get(partition).is_none_or(|here| here < end));
+            if awaited.is_empty() {
+                return Ok(());
+            }
+            sleep(MARKERS_INTERVAL).await;
+        }
     }
 
     async fn probe_producer(self: &Arc<Self>, id: &str, producer: Producer) -> Result<(), Unfinished> {

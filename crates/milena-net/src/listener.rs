@@ -12,7 +12,7 @@ use super::Connection;
 
 /// Default length of the accept queue, which is Linux's default maximum.
 const BACKLOG: u16 = 4096;
-/// Start of every error of [`Listener::bind`].
+/// Start of every error of [`Listener::bind`]. `pytest-milena` matches it too, so it must not change.
 const BIND_FAILED: &str = "cannot listen on";
 
 /// Maps the wildcard addresses `0.0.0.0` and `[::]` to the dual-stack wildcard, or to `0.0.0.0` if the kernel

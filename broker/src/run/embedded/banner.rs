@@ -126,7 +126,7 @@ impl Banner<'_> {
             add("REST API", "REST API:", address.to_string());
         }
         match &addresses.web_console {
-            // Released versions of `pytest-milena` and the Kafka image ask for port 0, and match this label.
+            // The Kafka image and released versions of `pytest-milena` ask for port 0, and match this label.
             Some(url) if self.has_ephemeral_console_port => {
                 add("Web console", "See how it is at", url.clone())
             }

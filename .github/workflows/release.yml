@@ -45,7 +45,7 @@ jobs:
       - if: runner.os == 'Linux'
         run: PROFILE=dist .ci/static out
       - if: runner.os == 'macOS'
-        run: cargo build --locked --profile dist && mkdir out && cp target/dist/milena-broker out/
+        run: cargo build --locked --profile dist -p milena-broker && mkdir out && cp target/dist/milena-broker out/
       - run: |
           ln -s milena-broker out/milena
           cp LICENSE out/

@@ -174,6 +174,17 @@ def test_cargo_run_starts_the_broker():
     assert binaries == ["milena-broker"]
 
 
+def test_cargo_run_and_the_tests_enable_the_same_features():
+    """A feature that only the tests enable makes them compile every dependent crate again."""
+
+    def features(*selection):
+        command = ["cargo", "tree", "--locked", "--prefix=none", "--format={p} {f}", *selection]
+        tree = subprocess.run(command, cwd=REPOSITORY, check=True, capture_output=True, text=True).stdout
+        return {line.removesuffix(" (*)") for line in tree.splitlines()}
+
+    assert not features("--edges=no-dev") - features("--workspace"), "add their test features to tests/features"
+
+
 def test_gate_runs_the_documented_test_command():
     assert "cargo test --workspace" in (REPOSITORY / ".ci/run").read_text()
 

@@ -16,7 +16,7 @@ jobs:
     timeout-minutes: 350
     steps:
       # The compatibility and upgrade tests read earlier releases from the history.
-      - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           fetch-depth: 0
       - name: Free disk space
@@ -34,7 +34,7 @@ jobs:
       - if: failure()
         run: sudo tar --create --sparse --gzip --ignore-failed-read --file logs.tar.gz target/{ci,chaos,differential,fuzz/found}
       - if: failure()
-        uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02 # v4.6.2
+        uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
         with:
           name: logs-${{ inputs.name }}
           path: logs.tar.gz

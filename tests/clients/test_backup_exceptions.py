@@ -164,7 +164,7 @@ def test_overdue_commit_is_whole_in_other_topics(start_broker, admin_of, url, re
 @pytest.mark.long
 @pytest.mark.parametrize(
     "is_released",
-    [False, pytest.param(True, marks=pytest.mark.upgrade(release="previous"))],
+    [False, pytest.param(True, marks=pytest.mark.upgrade(release="b007cf3f"))],
     ids=["current", "released"],
 )
 def test_offline_topic_is_restored_after_its_last_restore_point_expired(

@@ -263,7 +263,7 @@ def test_replaced_objects_keep_other_tools_metadata(cluster, root, tmp_path):
     until(check, "the labels and annotations")
 
 
-@pytest.mark.upgrade(release="previous")
+@pytest.mark.upgrade(release="b007cf3f")
 def test_upgrade_and_rollback_keep_the_ca_and_never_trust_its_root(cluster, root, tmp_path, monkeypatch):
     released, current = Path(os.environ["MILENA_RELEASED_BIN"]), operated.OPERATOR
     first, second, third = (Ca(tmp_path, "kafka", root) for _ in range(3))

@@ -161,7 +161,7 @@ def test_downgrade_rejects_a_wrong_url(tmp_path):
     assert done.returncode != 0 and "cluster.json" in done.stderr, done
 
 
-@pytest.mark.upgrade(release="previous")
+@pytest.mark.upgrade(release="b007cf3f")
 @pytest.mark.upgrade(release="b974200c")
 def test_upgrade_rollback_and_second_upgrade(start_broker, admin_of, tmp_path, use):
     use(RELEASED)
@@ -189,7 +189,7 @@ def test_upgrade_rollback_and_second_upgrade(start_broker, admin_of, tmp_path, u
     assert history.restore(first) == history.values[:SEGMENTS]
 
 
-@pytest.mark.upgrade(release="previous")
+@pytest.mark.upgrade(release="b007cf3f")
 def test_rollback_without_downgrade_changes_nothing(history, use, start_broker):
     paged = history.tier(SEGMENTS)
     history.broker.stop()

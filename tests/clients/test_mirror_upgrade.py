@@ -15,6 +15,7 @@ pytestmark = [
     pytest.mark.long,
     pytest.mark.own_broker,
     pytest.mark.upgrade(release="previous"),
+    pytest.mark.upgrade(release="b007cf3f"),
 ]
 
 SMALL = {"offsets.topic.num.partitions": 1, "transaction.state.log.num.partitions": 1}

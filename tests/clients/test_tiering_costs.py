@@ -60,6 +60,7 @@ def test_each_byte_is_uploaded_once(busy):
 
 
 @pytest.mark.upgrade(release="previous")
+@pytest.mark.upgrade(release="b007cf3f")
 @pytest.mark.upgrade(release="b974200c")
 def test_previous_release_restores_and_continues_the_partition(busy, start_broker, admin_of, tmp_path, monkeypatch):
     monkeypatch.setattr("harness.broker.BINARY", Path(RELEASED) / "milena-broker")
@@ -93,6 +94,7 @@ def test_requests_do_not_grow_with_slow_partitions(start_broker, admin_of, tmp_p
 
 
 @pytest.mark.upgrade(release="previous")
+@pytest.mark.upgrade(release="b007cf3f")
 @pytest.mark.upgrade(release="b974200c")
 def test_rollback_keeps_packed_records(start_broker, admin_of, tmp_path, monkeypatch):
     def restore(prefix, point):

@@ -19,6 +19,7 @@ pytestmark = [
     pytest.mark.long,
     pytest.mark.own_broker,
     pytest.mark.upgrade(release="previous"),
+    pytest.mark.upgrade(release="b007cf3f"),
     pytest.mark.skipif(not control_plane.is_installed(), reason="KUBEBUILDER_ASSETS has no Kubernetes binaries"),
 ]
 
@@ -182,10 +183,11 @@ def test_brokers_of_two_releases_tier_side_by_side(tmp_path):
         for partition in PARTITIONS:
             cluster.add_history(partition)
         cluster.check("before the upgrade")
+        released_formats = cluster.manifest_formats()
 
         cluster.run_operator(OPERATOR)
         for number in (2, 1, 0):
-            assert cluster.manifest_formats() == {1}
+            assert cluster.manifest_formats() == released_formats
             cluster.run_broker(number, BINARY)
             cluster.check(f"after the upgrade of broker {number}")
         remote = json.loads(plane.kubectl("get", "kafkapartitions/demo-0", "-ojsonpath={.spec.remote}"))

@@ -92,7 +92,7 @@ def read_replica(demo):
 
 
 @pytest.mark.parametrize(
-    "successor", ["current", pytest.param("released", marks=pytest.mark.upgrade(release="previous"))]
+    "successor", ["current", pytest.param("released", marks=pytest.mark.upgrade(release="b007cf3f"))]
 )
 def test_broker_that_returns_without_operator_replicates_but_gets_no_clients(demo, successor, monkeypatch):
     def assert_in_sync_but_not_advertised():

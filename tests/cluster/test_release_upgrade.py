@@ -42,6 +42,7 @@ def await_all(space, tag):
 
 
 @pytest.mark.upgrade(release="previous")
+@pytest.mark.upgrade(release="b007cf3f")
 @pytest.mark.upgrade(release="a8ec6f4")
 def test_upgrade_and_rollback_lose_nothing(release, space):
     # The released version ignores this config key. Later versions use it and restart brokers when it changes.

@@ -14,19 +14,22 @@ from harness.wait import until
 
 pytestmark = operated.MARKS
 GROUP, TRANSACTION = 0, 1
+COORDINATOR_NOT_AVAILABLE = 15
 # Longer than librdkafka retries a failed FindCoordinator request.
 ELECTION_DELAY_SECONDS = 4
 
 
-def find_coordinator(demo, broker, key_type, key):
+def find_coordinator(demo, broker, key_type, key, software=None, error=0):
     with messages.Client(f"{HOSTS[broker]}:{demo.port}") as client:
+        if software:
+            client.call("ApiVersions", 3, ClientSoftwareName=software, ClientSoftwareVersion="1")
         response = client.call("FindCoordinator", 2, Key=key, KeyType=key_type)
-    assert response["ErrorCode"] == 0, response
+    assert response["ErrorCode"] == error, response
     return response
 
 
-@pytest.mark.parametrize("restarts", [False, True])
-def test_librdkafka_sends_offsets_to_the_next_coordinator(tmp_path, admin_of, restarts):
+@pytest.mark.parametrize(("software", "restarts"), [("waterdrop", False), ("librdkafka", True)])
+def test_librdkafka_sends_offsets_to_the_next_coordinator(tmp_path, admin_of, software, restarts):
     with operated.running(tmp_path) as demo, ThreadPoolExecutor() as pool:
 
         def key_on(broker, key_type):
@@ -40,6 +43,7 @@ def test_librdkafka_sends_offsets_to_the_next_coordinator(tmp_path, admin_of, re
         transaction = {"id": key_on(0, TRANSACTION), "topic": "orders", "records": [], "commit": True}
         group, other_group = key_on(2, GROUP), key_on(0, GROUP)
         client = admin_of(SimpleNamespace(bootstrap=f"{HOSTS[0]}:{demo.port}"))
+        client.call("hello", bootstrap=client.bootstrap, settings={"client.software.name": software})
         client.call("transaction", offsets=[], **transaction)
         demo.stop("operator")
         demo.plane.kill("demo-2")
@@ -52,6 +56,9 @@ def test_librdkafka_sends_offsets_to_the_next_coordinator(tmp_path, admin_of, re
         commit = pool.submit(client.call, "transaction", offsets=[[group, "orders", 0, 0]], **transaction)
         time.sleep(ELECTION_DELAY_SECONDS)
         assert not commit.done()
+        assert until(lambda: find_coordinator(demo, 0, GROUP, group, software))["NodeId"] == 2
+        for other in ("milena", "kgo", None):
+            find_coordinator(demo, 0, GROUP, group, other, error=COORDINATOR_NOT_AVAILABLE)
         demo.run_operator()
         if restarts:
             demo.run_broker(2)

@@ -24,6 +24,18 @@ use super::{Call, endpoint};
 const BATCHED: i16 = 4;
 /// First version that accepts share partition keys (KIP-932).
 const SHARE_KEYS: i16 = 6;
+/// Software names of the clients that recover better from an error than from the address of a dead broker.
+const NEED_LIVE_COORDINATOR: [&str; 6] = [
+    // Our command and franz-go 1.18 retry the lookup, but not a failed connection.
+    "milena",
+    "kgo",
+    // These wait for their connection timeout if a deleted pod's address drops packets.
+    "apache-kafka-java",
+    "sarama",
+    "platformatic-kafka",
+    // Its admin client caches the dead coordinator.
+    "kafka-python",
+];
 
 /// Handles FindCoordinator.
 pub async fn handle(call: &Call, peers: &Peers, request: FindCoordinatorRequest) -> FindCoordinatorResponse {
@@ -73,9 +85,9 @@ async fn find(call: &Call, peers: &Peers, key_type: i8, key: &StrBytes) -> Resul
     let image = peers.shown_image();
     let topic = image.topic(name).cloned().unwrap_or(topic);
     // Kafka names a dead leader as long as Metadata lists it, and librdkafka relies on that: after 3 errors in a
-    // row, `send_offsets_to_transaction` stops asking and hangs. Other clients retry the error, whereas some fail
-    // on a refused connection.
-    let names_dead_leader = |leader: i32| is_librdkafka(call) && peers.replication.is_listed(leader);
+    // row, `send_offsets_to_transaction` stops asking and hangs. Its wrappers choose their own software names.
+    let names_dead_leader =
+        |leader: i32| !needs_live_coordinator(call) && peers.replication.is_listed(leader);
     let leader = topic
         .partition(index)
         .and_then(|state| call.node.leader_of(topic.id, index, state).0)
@@ -92,9 +104,11 @@ async fn find(call: &Call, peers: &Peers, key_type: i8, key: &StrBytes) -> Resul
         .with_port(endpoint.port))
 }
 
-fn is_librdkafka(call: &Call) -> bool {
+/// Returns whether the client would fail, or fail over more slowly, if it were sent to a dead broker. That includes
+/// KafkaJS, kafka-go and aiokafka, which send no software name. librdkafka always sends a name.
+fn needs_live_coordinator(call: &Call) -> bool {
     let software = call.peer().software.lock();
-    software.as_ref().is_some_and(|(name, _)| name == "librdkafka" || name.starts_with("confluent-kafka"))
+    software.as_ref().is_none_or(|(name, _)| NEED_LIVE_COORDINATOR.contains(&name.as_str()))
 }
 
 /// Validates a share partition key. Only brokers may look up share coordinators.

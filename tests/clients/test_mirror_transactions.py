@@ -100,6 +100,22 @@ def test_open_transactions_continue_after_cutover(source, name, brokers):
         wait.until(lambda: [Admin(here.bootstrap).committed(group, name) for group in groups] == [1, 2], "the offsets")
 
 
+@pytest.mark.parametrize("starts_at_source", [False, True])
+def test_delayed_commit_is_not_proxied(source, name, starts_at_source):
+    Admin(source.bootstrap).create(name, partitions=2)
+    with mirroring(source, name) as here, wire.Connection(here.bootstrap) as abandoned:
+        here.has(source, name, BOTH)
+        producer = Transaction(source if starts_at_source else here, f"{name}-0").write(name, b"committed")
+        assert producer.end(True) == 0
+        abandoned.ask(FIND_COORDINATOR, 1, wire.string(producer.id) + bytes([1]))
+        producer.server = here
+        producer.write(name, b"aborted")
+        with pytest.raises(ConnectionError):
+            abandoned.ask(END_TXN, 0, producer.head + bytes([True]))
+        assert producer.end(False) == 0
+        assert values(source, name) == [b"committed"]
+
+
 @pytest.mark.long
 def test_sinks_with_overlapping_transactions_are_cut_over_and_failed_back(source, name):
     Admin(source.bootstrap).create(name, partitions=2)

@@ -98,7 +98,8 @@ class Session:
         # Kafka tracks only one share session per connection.
         consumer = (step.fields["GroupId"], step.fields["MemberId"]) if step.api in SHARE_SESSION else None
         idle = self.idle[step.user, step.client_id, consumer]
-        connection = idle.pop() if idle else self._connect(step)
+        # Unlike Kafka, Milena closes the connection of an EndTxn if the transaction has used a newer one.
+        connection = idle.pop() if idle and step.api != "EndTxn" else self._connect(step)
         started = time.monotonic()
         response = self._exchange(connection, step)
         if self.timed and "Outcome" not in response and step.fields.get("MaxWaitMs") == WAIT_MS:

@@ -1,6 +1,9 @@
 //! AddPartitionsToTxn, AddOffsetsToTxn and EndTxn: a transactional producer's requests to its coordinator.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, atomic::Ordering},
+};
 
 use kafka_protocol::{
     ResponseError,
@@ -21,7 +24,7 @@ use milena_mirror_io::{
     coordinators::{ANCHOR_TAG, NotProxied, proxied_response},
 };
 use milena_node::{
-    coordinators::{Coordinators, OFFSETS_TOPIC, new_producer_id},
+    coordinators::{Coordinators, OFFSETS_TOPIC, TransactionCoordinator, new_producer_id},
     memory::ClientState,
     topics,
 };
@@ -175,6 +178,13 @@ async fn add_to_one(
     build_response(&transaction.topics, |_, _| code)
 }
 
+/// Returns the number of the request's connection if it is a producer's own. Brokers and mirrors act for producers
+/// on pooled connections, whose age says nothing about a request. Brokers use the internal port, which gives no number.
+fn producer_connection(call: &Call) -> Option<u64> {
+    let is_mirror = call.peer().software.lock().as_ref().is_some_and(|(name, _)| name == "milena");
+    call.requester.connection_number.filter(|_| !is_mirror)
+}
+
 /// Adds partitions to a transaction and returns Kafka's error code. `group_id` is set for AddOffsetsToTxn.
 async fn add(
     call: &Call,
@@ -183,12 +193,25 @@ async fn add(
     request: Add,
     group_id: Option<&str>,
 ) -> i16 {
-    let passed = mirrors.relay.add(call.head.api_version, &request, group_id).await.map(|()| 0);
-    if let Some(code) = proxied_response(passed, |error| code(call, error, KNOWS_FENCED)) {
+    let (id, producer, connection) = (request.id.clone(), request.producer, producer_connection(call));
+    let record_connection = |coordinator: &mut TransactionCoordinator| {
+        if let Some(connection) = connection {
+            coordinator.record_connection(&id, producer, connection);
+        }
+    };
+    // A mirror's source opens the transaction first, but this coordinator may learn of the producer only from the
+    // source's response. So record the connection both before and after proxying.
+    let proxy = async {
+        coordinators.transactions.with(&id, |coordinator, _, _| record_connection(coordinator)).await?;
+        mirrors.relay.add(call.head.api_version, &request, group_id).await?;
+        coordinators.transactions.with(&id, |coordinator, _, _| record_connection(coordinator)).await?;
+        Ok(0)
+    };
+    if let Some(code) = proxied_response(proxy.await, |error| code(call, error, KNOWS_FENCED)) {
         return code;
     }
-    let id = request.id.clone();
     let added = coordinators.transactions.ask(&id, |coordinator, token, now_ms, effects| {
+        record_connection(coordinator);
         coordinator.add_partitions(request, token, now_ms, effects);
     });
     added.await.and_then(|added| added).map_or_else(|error| code(call, error.code(), KNOWS_FENCED), |_| 0)
@@ -261,14 +284,24 @@ pub async fn end(
         generation: if has_epoch { Generation::EpochPerTransaction } else { Generation::First },
         new_id: new_producer_id(),
     };
-    let passed = mirrors.relay.end(call.head.api_version, &request).await.map(|next| end_response(next, 0));
+    let proxy = async {
+        coordinators
+            .transactions
+            .with(&request.id, |coordinator, _, _| check_connection(call, coordinator, &request))
+            .await??;
+        mirrors.relay.end(call.head.api_version, &request).await.map(|next| end_response(next, 0))
+    };
     if let Some(response) =
-        proxied_response(passed, |error| end_response(None, code(call, error, KNOWS_FENCED)))
+        proxied_response(proxy.await, |error| end_response(None, code(call, error, KNOWS_FENCED)))
     {
         return response;
     }
     let ended = coordinators.transactions.ask(&request.id, |coordinator, token, now_ms, effects| {
-        coordinator.end(&request, token, now_ms, effects);
+        // Check again, because the next transaction may have begun while the request waited.
+        match check_connection(call, coordinator, &request) {
+            Ok(()) => coordinator.end(&request, token, now_ms, effects),
+            Err(error) => effects.replies.push((token, Err(error))),
+        }
     });
     let (producer, code) = match ended.await.and_then(|response| response) {
         Ok(producer) => (Some(producer).filter(|_| has_epoch), 0),
@@ -279,6 +312,16 @@ pub async fn end(
         Err(error) => (None, code(call, error.code(), KNOWS_FENCED)),
     };
     end_response(producer, code)
+}
+
+/// Fails and closes the connection if the request may be meant for an earlier transaction. A client that still
+/// waits, such as Flink's committer, then retries on a new connection. After an error code, it would reuse this one.
+fn check_connection(call: &Call, coordinator: &TransactionCoordinator, request: &End) -> Result<(), Error> {
+    if producer_connection(call).is_some_and(|connection| coordinator.may_be_delayed(request, connection)) {
+        call.requester.must_close.store(true, Ordering::Relaxed);
+        return Err(Error::CoordinatorNotAvailable);
+    }
+    Ok(())
 }
 
 fn end_response(producer: Option<Producer>, code: i16) -> EndTxnResponse {

@@ -3,7 +3,12 @@
 //! Each request is answered before the next is read, so responses keep request order, and later requests wait
 //! in the socket. The exception is Produce requests, which wait for their acknowledgments concurrently.
 
-use std::{io, pin::pin, sync::Arc, time::Duration};
+use std::{
+    io,
+    pin::pin,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 use bytes::Bytes;
 use futures::{FutureExt as _, StreamExt as _, stream::FuturesUnordered};
@@ -104,7 +109,7 @@ pub async fn serve(
     let Some((connection, mut login)) = entered else { return Ok(()) };
     let _listed = broker.node.connected.add(connection.peer(), now_ms());
     let (pipeline, share, disconnect_check) = Default::default();
-    let requester = Requester::new(connection.peer().clone());
+    let requester = Requester::for_client(&connection);
     let mut client = Client {
         connection,
         broker,
@@ -369,6 +374,9 @@ impl Client {
                 }
             }
         };
+        if self.requester.must_close.load(Ordering::Relaxed) {
+            return Err(io::Error::other("the request must be sent again on a new connection"));
+        }
         // A client that does not read its response must not hold memory that other requests wait for.
         drop(frame.memory);
         metrics.add_stage(&mut timer, RequestStage::Log, worked);

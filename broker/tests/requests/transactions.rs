@@ -2,6 +2,7 @@
 
 mod batched_add;
 pub mod client;
+mod delayed_end;
 
 use std::collections::BTreeSet;
 

@@ -9,6 +9,7 @@
 //! |---|---|
 //! | `transaction` | the state of one transactional id and its transitions, as pure values |
 //! | `requests` | InitProducerId, AddPartitionsToTxn and EndTxn, with Kafka's validation and error codes |
+//! | `connections` | recognizing an EndTxn that the network may have delayed |
 //! | `markers` | commit and abort markers that partitions have not acknowledged |
 //! | `receipts` | the outcome of a transaction whose marker a partition has lost |
 //! | `pause` | holding back commit markers while a restore point is taken |
@@ -17,6 +18,7 @@
 //! | `record` | the records of `__transaction_state`, in Kafka's format |
 //! | `coordinator` | all ids of a partition: pending writes, timeouts, expiry, loading |
 
+mod connections;
 mod coordinator;
 mod copies;
 mod error;

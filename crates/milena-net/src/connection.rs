@@ -8,7 +8,7 @@ use std::{
     pin::Pin,
     sync::{
         Arc, OnceLock,
-        atomic::{AtomicUsize, Ordering},
+        atomic::{AtomicU64, AtomicUsize, Ordering},
     },
     task::{Context, Poll, ready},
     time::Duration,
@@ -62,6 +62,7 @@ pub struct Connection {
     peer: Arc<Peer>,
     /// The socket's current receive low watermark (`SO_RCVLOWAT`), in bytes.
     low_watermark: AtomicUsize,
+    number: u64,
 }
 
 /// Information about the remote end of a connection.
@@ -128,8 +129,10 @@ impl Peer {
 impl Connection {
     /// Wraps an accepted or outgoing TCP stream to `remote`.
     pub(super) fn new(tcp: TcpStream, remote: SocketAddr) -> io::Result<Connection> {
+        static NEXT_NUMBER: AtomicU64 = AtomicU64::new(0);
+        let number = NEXT_NUMBER.fetch_add(1, Ordering::Relaxed);
         let peer = Peer::new(remote, tcp.local_addr()?);
-        Ok(Connection { tcp, tls: None, peer: Arc::new(peer), low_watermark: AtomicUsize::new(1) })
+        Ok(Connection { tcp, tls: None, peer: Arc::new(peer), low_watermark: AtomicUsize::new(1), number })
     }
 
     /// Connects to another broker.
@@ -221,6 +224,11 @@ impl Connection {
     /// Returns whether the connection is encrypted.
     pub fn is_encrypted(&self) -> bool {
         self.tls.is_some()
+    }
+
+    /// Returns a number that is higher than that of every earlier connection of this process.
+    pub fn number(&self) -> u64 {
+        self.number
     }
 
     /// Returns the remote end of the connection.

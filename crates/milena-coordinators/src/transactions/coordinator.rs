@@ -87,6 +87,8 @@ pub(super) struct Slot {
     pub(super) receipts: Vec<Receipt>,
     /// The safeguards of the latest state, which may not be committed yet.
     pub(super) safeguards: Safeguards,
+    /// The number of the newest connection on which the producer has added to its undecided transaction, or 0.
+    pub(super) newest_connection: u64,
 }
 
 impl Slot {
@@ -222,9 +224,20 @@ impl<R> Coordinator<R> {
         } else {
             self.ending.insert(id.clone());
         }
-        let safeguards = self.slots.get(id).map(|slot| slot.safeguards).unwrap_or_default();
-        let slot =
-            Slot { now: next, is_changing: false, times_out_ms, unmarked, receipts: Vec::new(), safeguards };
+        let (safeguards, newest_connection) = self
+            .slots
+            .get(id)
+            .map(|slot| (slot.safeguards, slot.newest_connection_in(&next)))
+            .unwrap_or_default();
+        let slot = Slot {
+            now: next,
+            is_changing: false,
+            times_out_ms,
+            unmarked,
+            receipts: Vec::new(),
+            safeguards,
+            newest_connection,
+        };
         self.slot_bytes += slot.memory_bytes(id);
         if let Some(replaced) = self.slots.insert(id.clone(), slot) {
             self.slot_bytes = self.slot_bytes.saturating_sub(replaced.memory_bytes(id));

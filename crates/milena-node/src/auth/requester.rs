@@ -5,7 +5,7 @@ use std::{
     sync::{Arc, OnceLock, atomic::AtomicBool},
 };
 
-use milena_net::Peer;
+use milena_net::{Connection, Peer};
 
 use super::{
     authorization::{Authorizer, CachedPermissions, Permissions},
@@ -28,14 +28,29 @@ pub struct Requester {
     pub carries_records: AtomicBool,
     /// Created when this broker first forwards a batch of the connection to a leader.
     pub producer_session: OnceLock<Box<ProducerSession>>,
+    /// The [number](Connection::number) of the connection, if it is to a listener for Kafka clients.
+    pub connection_number: Option<u64>,
+    /// Set by a handler to close such a connection instead of sending the response.
+    pub must_close: AtomicBool,
     permissions: CachedPermissions,
 }
 
 impl Requester {
     /// Creates the state for a new connection.
     pub fn new(peer: Arc<Peer>) -> Arc<Requester> {
+        Requester::numbered(peer, None)
+    }
+
+    /// Creates the state for a new connection to a listener for Kafka clients.
+    pub fn for_client(connection: &Connection) -> Arc<Requester> {
+        Requester::numbered(connection.peer().clone(), Some(connection.number()))
+    }
+
+    fn numbered(peer: Arc<Peer>, connection_number: Option<u64>) -> Arc<Requester> {
         Arc::new(Requester {
             peer,
+            connection_number,
+            must_close: AtomicBool::new(false),
             spending: QuotaUsage::default(),
             held: OnceLock::new(),
             producer_session: OnceLock::new(),

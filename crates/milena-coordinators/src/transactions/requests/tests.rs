@@ -89,6 +89,27 @@ fn next(producer: Producer) -> Producer {
 const RENEWED: Producer = Producer { id: NEW_ID, epoch: 0 };
 
 #[test]
+fn connection_counts_from_the_arrival_of_its_add_until_the_next_producer() {
+    let commit = |producer| End {
+        id: ID.to_owned(),
+        producer,
+        is_commit: true,
+        generation: Generation::First,
+        new_id: NEW_ID,
+    };
+    let (mut server, producer) = Server::with(3);
+    server.add(producer).unwrap().unwrap();
+    server.call(|coordinator, now_ms, effects| coordinator.end(&commit(producer), (), now_ms, effects));
+    // The next transaction's first request arrives before the markers are written.
+    server.coordinator.record_connection(ID, producer, 2);
+    server.write_markers();
+    assert!(server.coordinator.may_be_delayed(&commit(producer), 1));
+
+    let successor = server.init(None).unwrap();
+    assert!(!server.coordinator.may_be_delayed(&commit(successor), 1));
+}
+
+#[test]
 fn init_retry_gets_same_response_after_failover() {
     for (epoch, given) in [(3, Producer { id: 7, epoch: 4 }), (LAST_EPOCH, RENEWED)] {
         let (mut server, producer) = Server::with(epoch);

@@ -160,7 +160,7 @@ impl CoordinatorProxy {
 
     /// Returns the connections to the source's coordinators through which to proxy a request. Fails unless
     /// this broker is the local coordinator of the group or transactional id. Waits while a cutover is in
-    /// progress.
+    /// progress, and while the broker checks its leaderships after a freeze.
     async fn route(&self, kind: CoordinatorKind, key: &str) -> Result<Arc<CoordinatorLink>, NotProxied> {
         let link = self.find_link(kind, key).await?;
         match kind {
@@ -177,7 +177,9 @@ impl CoordinatorProxy {
         let (deadline, mut changes) = (Instant::now() + MAX_HOLD, self.node.view_changes());
         while Instant::now() < deadline {
             match self.stage_of(kind, key).ok_or(NotProxied::Here)? {
-                (Stage::Following | Stage::Draining, Some(link)) => return Ok(link),
+                (Stage::Following | Stage::Draining, Some(link)) if link.mirror.fence.is_open() => {
+                    return Ok(link);
+                }
                 _ => _ = timeout(LINK_CHECK_INTERVAL, changes.changed()).await,
             }
         }

@@ -19,6 +19,7 @@
 
 pub mod coordinators;
 mod deprecated;
+mod freeze;
 mod mirror;
 mod preflight;
 mod records;
@@ -104,6 +105,7 @@ impl Mirrors {
     fn start_tasks(&self, mirror: &Arc<Mirror>) -> JoinSet<()> {
         let mut tasks = JoinSet::new();
 
+        tasks.spawn(freeze::maintain_fence(mirror.clone(), self.coordinators.peers().clone()));
         records::start(mirror, &mut tasks);
 
         // Groups and transactions.

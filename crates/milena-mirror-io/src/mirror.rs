@@ -10,7 +10,7 @@ use milena_reasons::Reason;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use super::records::Records;
+use super::{freeze::FreezeFence, records::Records};
 
 /// Timeout for connecting to a source broker. The connection is retried later.
 const SOURCE_CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -23,6 +23,8 @@ pub struct Mirror {
     pub name: Arc<str>,
     /// The mirrored partitions that this broker leads.
     pub(super) records: Records,
+    /// Blocks proxying after this broker was frozen.
+    pub(super) fence: FreezeFence,
     plan: watch::Sender<Arc<MirrorPlan>>,
     /// The source client, with the properties that it was created from.
     source: Mutex<Option<(ClientProperties, Cluster)>>,
@@ -46,6 +48,7 @@ impl Mirror {
             node,
             name: plan.name.as_str().into(),
             records: Records::default(),
+            fence: FreezeFence::new(),
             plan: watch::Sender::new(Arc::new(plan.clone())),
             source: Mutex::default(),
             parts: Mutex::default(),

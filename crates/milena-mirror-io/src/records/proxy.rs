@@ -195,6 +195,11 @@ impl ProduceProxy {
                 (ResponseError::UnsupportedCompressionType, "the mirror's source does not support zstd");
             return Err(Admission::Refuse(PartitionError::new(first.replica.index, code, message)));
         }
+        // Check this after the last wait, because the broker may have been frozen or replaced since `admit`.
+        let still_leads = |replica: &Partition| replica.is_leader() && replica.is_mirrored();
+        if !mirror.fence.is_open() || !batches.iter().all(|(batch, _)| still_leads(&batch.replica)) {
+            return Err(Admission::Hold);
+        }
         let in_flight = InFlightGuard::count(mirror).ok_or(Admission::Hold)?;
         let request = request(&batches, terms);
         let bytes: usize = batches.iter().map(|(batch, _)| batch.records.len()).sum();

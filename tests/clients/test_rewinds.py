@@ -1,9 +1,11 @@
 """Groups whose offsets are beyond the end of a partition that has lost records (safety rule 28)."""
 
+import signal
+
 import pytest
 
 from conftest import Admin
-from harness import clients, shares, wait
+from harness import clients, control_plane, messages, operated, shares, wait
 from harness.mirror import offset
 from harness.records import contents, numbered
 from harness.transactions import Transaction
@@ -120,6 +122,57 @@ def test_rewind_outlasts_a_stopped_coordinator_and_a_restart(stale):
         order(stale, word, broker)
     wait_committed(admin, readers=4)
     wait.until(lambda: not saved.exists(), "the end of the rewind")
+
+
+def wait_for_partition(address, topic, leader, isr):
+    def has_state():
+        with messages.Client(address) as client:
+            (state,) = client.call("Metadata", 9, Topics=[{"Name": topic}])["Topics"][0]["Partitions"]
+        return (state["LeaderId"], set(state["IsrNodes"])) == (leader, isr)
+
+    wait.until(has_state, f"leader {leader} with the ISR {isr}")
+
+
+def test_leader_that_hands_over_finishes_its_rewind(stale):
+    admin, address = Admin(stale.bootstrap), stale.addresses[2]
+    admin.commit("readers", "orders", 0, 10)
+    order(stale, "stop", 0)
+    elect_and_refill(stale)
+    order(stale, "start", 1)
+    wait_for_partition(address, "orders", 2, {1, 2})
+    with messages.Client(address) as client:
+        client.call("ElectLeaders", 2, TopicPartitions=[{"Topic": "orders", "Partitions": [0]}], TimeoutMs=60_000)
+    wait_for_partition(address, "orders", 1, {1, 2})
+    order(stale, "start", 0)
+    wait_committed(admin, readers=4)
+
+
+@pytest.mark.long
+@pytest.mark.skipif(not control_plane.is_installed(), reason="KUBEBUILDER_ASSETS has no Kubernetes binaries")
+def test_deposed_leader_does_not_undo_later_progress(tmp_path):
+    with operated.running(tmp_path) as cluster:
+        addresses = [f"{host}:{cluster.port}" for host in operated.HOSTS]
+        admin, saved = Admin(addresses[0]), cluster.plane.root / "data-2/pending-rewinds"
+        unclean = {"unclean.leader.election.enable": "true", "min.insync.replicas": "1"}
+        admin.call("create_topic", topic=OFFSETS, partitions=1, assignment=[[0]], config={"cleanup.policy": "compact"})
+        admin.call("create_topic", topic="events", partitions=1, assignment=[[1, 2]], config=unclean)
+        admin.produce("events", numbered(4))
+        cluster.stop("demo-2")
+        admin.produce("events", numbered(6, "lost"))
+        for name in ("demo-0", "demo-1"):
+            cluster.plane.kill(name)
+        cluster.run_broker(2)
+        wait.until(saved.exists, "the saved rewind")
+        cluster.run_broker(1)
+        wait_for_partition(addresses[1], "events", 2, {1, 2})
+        cluster.plane.processes["demo-2"].send_signal(signal.SIGSTOP)
+        cluster.run_broker(0)
+        wait_for_partition(addresses[0], "events", 1, {1})
+        admin.produce("events", NEW)
+        admin.commit("readers", "events", 0, 24)
+        cluster.plane.processes["demo-2"].send_signal(signal.SIGCONT)
+        wait.until(lambda: not saved.exists(), "the end of the rewind")
+        assert admin.committed("readers", "events") == 24
 
 
 @pytest.mark.parametrize("stays", [False, True], ids=["returns", "stays"])

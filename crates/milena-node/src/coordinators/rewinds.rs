@@ -72,7 +72,9 @@ impl Coordinators {
             };
             let rewinds = self.rewinds.0.lock().clone();
             if !replica.is_held()
-                && rewinds.is_some_and(|it| it.unnoticed(replica).is_none() && !it.pending.iter().any(is_due))
+                && rewinds.is_some_and(|it| {
+                    it.unnoticed(&self.node, replica).is_none() && !it.pending.iter().any(is_due)
+                })
             {
                 return;
             }
@@ -101,10 +103,16 @@ async fn run(coordinators: &Coordinators) {
     loop {
         // The end of a wait for the bucket need not change the view.
         let is_recovering = node.view().hosted.replicas().any(|it| it.is_leader() && it.is_held());
-        if rewinds.add_recoveries(node) {
+        if rewinds.add_recoveries(node) | rewinds.drop_outdated(node) {
             rewinds.save(coordinators);
         }
-        if rewinds.send(coordinators).await {
+        // Keep watching during a slow attempt, because a deposed broker may be back in the ISR by its end.
+        let logs = rewinds.pending.iter().flat_map(|rewind| rewind.logs.clone()).collect();
+        let has_changed = tokio::select! {
+            has_progressed = rewinds.send(coordinators) => has_progressed,
+            Some(()) = wait_until_outdated(node, logs) => rewinds.drop_outdated(node),
+        };
+        if has_changed {
             rewinds.save(coordinators);
         }
         sleep(MIN_PAUSE).await;
@@ -116,9 +124,18 @@ async fn run(coordinators: &Coordinators) {
     }
 }
 
+/// Waits until one of `logs` is outdated. Returns `None` if the broker stops first.
+async fn wait_until_outdated(node: &Node, logs: Vec<RecoveredLog>) -> Option<()> {
+    let mut views = node.view_changes();
+    while !logs.iter().any(|log| log.is_outdated(&node.view().image)) {
+        views.changed().await.ok()?;
+    }
+    Some(())
+}
+
 impl Rewinds {
     /// Returns the log that `replica` has recovered, unless that recovery is already known.
-    fn unnoticed(&self, replica: &Partition) -> Option<RecoveredLog> {
+    fn unnoticed(&self, node: &Node, replica: &Partition) -> Option<RecoveredLog> {
         let recovery = replica.last_recovery()?;
         let (leader_epoch, end) = (recovery.leader_epoch, recovery.kept.offset);
         (self.noticed.get(&replica.key()) != Some(&leader_epoch)).then(|| RecoveredLog {
@@ -127,6 +144,7 @@ impl Rewinds {
             partition: replica.index,
             leader_epoch,
             kept: replica.earliest_offset().map_or(0, |found| found.offset).min(end)..end,
+            leader: Some(node.id),
         })
     }
 
@@ -134,7 +152,7 @@ impl Rewinds {
     fn add_recoveries(&mut self, node: &Node) -> bool {
         let (mut logs, mut has_changed) = (Vec::new(), false);
         for replica in node.view().hosted.replicas() {
-            let Some(log) = self.unnoticed(replica) else { continue };
+            let Some(log) = self.unnoticed(node, replica) else { continue };
             self.noticed.insert(replica.key(), log.leader_epoch);
             has_changed = true;
             // A mirror copies the lost records again, to the same offsets.
@@ -145,6 +163,25 @@ impl Rewinds {
         if !logs.is_empty() {
             self.pending.push(Rewind { logs, done: BTreeSet::new() });
         }
+        has_changed
+    }
+
+    /// Forgets the logs of partitions in which this broker has been deposed. Returns whether there were any.
+    fn drop_outdated(&mut self, node: &Node) -> bool {
+        let (view, mut has_changed) = (node.view(), false);
+        self.pending.retain_mut(|rewind| {
+            for log in rewind.logs.extract_if(.., |log| log.is_outdated(&view.image)) {
+                warn!(
+                    topic = log.topic,
+                    partition = log.partition,
+                    offset = log.kept.end,
+                    "lost leadership before all groups were rewound; groups that were beyond this offset may skip records"
+                );
+                has_changed = true;
+            }
+            has_changed |= rewind.logs.is_empty();
+            !rewind.logs.is_empty()
+        });
         has_changed
     }
 
@@ -215,6 +252,8 @@ fn load(node: &Node) -> io::Result<Vec<Rewind>> {
     for rewind in &mut pending {
         // If another broker leads, groups may have consumed new records for as long as this broker was down.
         rewind.logs.retain(|log| view.image.leader(&log.topic, log.partition).is_none_or(|id| id == node.id));
+        // Release 0.2.2 did not save the leader.
+        rewind.logs.iter_mut().for_each(|log| log.leader = Some(node.id));
     }
     Ok(pending)
 }

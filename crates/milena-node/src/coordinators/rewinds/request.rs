@@ -5,6 +5,7 @@ use std::{ops::Range, time::Duration};
 use bytes::Bytes;
 use futures::future::join_all;
 use kafka_protocol::messages::ListGroupsRequest;
+use milena_control::cluster::ClusterImage;
 use milena_coordinators::{RecoveredLogs, groups::Response};
 use milena_crds::names::SHARE_STATE_TOPIC;
 use serde::{Deserialize, Serialize};
@@ -30,10 +31,26 @@ pub(super) struct RecoveredLog {
     pub partition: i32,
     pub leader_epoch: i32,
     pub kept: Range<i64>,
+    /// The broker that led in that epoch. Release 0.2.2 does not send it.
+    pub leader: Option<i32>,
+}
+
+impl RecoveredLog {
+    /// Returns whether the broker that recovered the log has been deposed. Groups may then have consumed its
+    /// successor's records for any length of time.
+    pub fn is_outdated(&self, image: &ClusterImage) -> bool {
+        let state = image.topic_by_id(self.topic_id).and_then(|topic| topic.partition(self.partition));
+        let (Some(state), Some(sender)) = (state, self.leader) else { return false };
+        // A leader that hands over stays in the ISR. It must finish the rewind, because its successor knows of none.
+        state.leader_epoch > self.leader_epoch
+            && state.leader.is_some()
+            && state.isr.iter().all(|member| member.broker != sender)
+    }
 }
 
 /// The internal topic and partition of a coordinator.
 pub(super) type CoordinatorId = (String, i32);
+type RewindRequest = (Vec<CoordinatorId>, Vec<RecoveredLog>);
 
 /// Sends the request to the coordinators on the broker `leader`. Returns those that need no retry.
 pub(super) async fn send(
@@ -43,7 +60,7 @@ pub(super) async fn send(
     logs: &[RecoveredLog],
 ) -> Option<Vec<CoordinatorId>> {
     if leader == coordinators.node.id {
-        return Some(apply(coordinators, ids, &index_logs(logs)).await);
+        return Some(apply(coordinators, ids, logs).await);
     }
     // An earlier release ignores the tag. The filter keeps its response small.
     let request = ListGroupsRequest::default()
@@ -60,18 +77,18 @@ pub(super) async fn send(
 
 /// Handles another broker's value of [`REWIND_TAG`]. Returns `None` if it is malformed.
 pub async fn handle_rewind_request(coordinators: &Coordinators, request: &[u8]) -> Option<Bytes> {
-    let (ids, logs) = decode_rewind_request(request)?;
+    let (ids, logs): RewindRequest = serde_json::from_slice(request).ok()?;
     serde_json::to_vec(&apply(coordinators, ids, &logs).await).ok().map(Bytes::from)
 }
 
 /// Decodes a request into the coordinators' partitions and the recovered logs. It is public for the fuzz target.
 #[doc(hidden)]
 pub fn decode_rewind_request(request: &[u8]) -> Option<(Vec<(String, i32)>, RecoveredLogs)> {
-    let (ids, logs): (Vec<CoordinatorId>, Vec<RecoveredLog>) = serde_json::from_slice(request).ok()?;
+    let (ids, logs): RewindRequest = serde_json::from_slice(request).ok()?;
     Some((ids, index_logs(&logs)))
 }
 
-fn index_logs(logs: &[RecoveredLog]) -> RecoveredLogs {
+fn index_logs<'a>(logs: impl IntoIterator<Item = &'a RecoveredLog>) -> RecoveredLogs {
     let mut recovered = RecoveredLogs::default();
     for log in logs {
         recovered.insert(&log.topic, log.topic_id, log.partition, log.leader_epoch, log.kept.clone());
@@ -82,8 +99,10 @@ fn index_logs(logs: &[RecoveredLog]) -> RecoveredLogs {
 async fn apply(
     coordinators: &Coordinators,
     ids: Vec<CoordinatorId>,
-    recovered: &RecoveredLogs,
+    logs: &[RecoveredLog],
 ) -> Vec<CoordinatorId> {
+    // A sender that was frozen or cut off does not know yet that it has been deposed.
+    let recovered = &index_logs(logs.iter().filter(|log| !log.is_outdated(&coordinators.node.view().image)));
     let results = ids.into_iter().map(|(topic, index)| async move {
         match topic.as_str() {
             OFFSETS_TOPIC => rewind_groups(coordinators, index, recovered).await?,

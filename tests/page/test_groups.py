@@ -196,3 +196,15 @@ def test_running_group_is_reset_by_force(page: Page, stuck: Site, processed: lis
     form.get_by_label("Mode").select_option("")
     person.use("button", "Continue")
     wait.until(lambda: processed == [(0, 2), (1, 0)], "the first record again")
+
+
+def test_unix_time_as_an_offset_is_a_warning(page: Page, stuck: Site) -> None:
+    person, form = Person(page, by_keyboard=True), page.get_by_role("dialog")
+    person.open(stuck.url("#/topics/orders?from=offset&at=1772375400"))
+    person.sees("If it is a Unix time")
+    person.open(stuck.url("#/groups/billing"))
+    person.use("button", "Reset offsets")
+    form.get_by_label("Reset to").select_option("offset")
+    form.locator("[name=offset]").fill("1772375400")
+    person.use("button", "Continue")
+    person.sees("beyond the end of the log")

@@ -77,7 +77,8 @@ pub use error::{Error, KafkaError, Result};
 pub use groups::{
     AssignedPartitions, Change, CommitCoverage, DeadLetter, DeadLetters, Destination, FORCED_RESET_TAG,
     ForcedReset, Group, GroupDetails, GroupMember, GroupWatch, InFlight, LagSummary, Member, PendingRecord,
-    Progress, RecordPreview, ResetOutcome, StreamsDetails, StreamsTask,
+    Progress, RESET_TAG, RecordPreview, ResetOutcome, StreamsDetails, StreamsTask, format_offsets_csv,
+    parse_offsets_csv,
 };
 pub use health::{
     Condition, Diagnosis, Health, REMOTE_FAILURE_TAG, UnhealthyGroup, UnhealthyPartition, group_unhealthy,

@@ -1,6 +1,6 @@
 //! Parses user input for `milena` and the broker: arguments, times, and positions in a topic.
 
-use std::ffi::OsString;
+use std::{ffi::OsString, ops::Range};
 
 use clap::{
     Parser,
@@ -16,6 +16,8 @@ const POSITION_FORMS: &str = "beginning, end, an offset, or a time: '10 minutes 
 /// The smallest number that is read as a timestamp in milliseconds (a date in 2001) instead of an offset. No
 /// partition has that many records.
 const SMALLEST_TIMESTAMP: i64 = 1_000_000_000_000;
+/// The numbers that look like a Unix time in seconds, from the year 2001 on.
+const UNIX_SECONDS: Range<i64> = 1_000_000_000..10_000_000_000;
 
 /// Parses a program's arguments. On failure, prints the error without secrets and exits.
 pub fn parse_arguments<P: Parser>(words: impl IntoIterator<Item = OsString>) -> P {
@@ -52,6 +54,17 @@ pub fn position(text: &str) -> Result<Start, String> {
         Ok(offset) => Ok(Start::Last(offset.saturating_neg())),
         Err(_) => time(text).map(Start::Time).map_err(|_| format!("expected {POSITION_FORMS}")),
     }
+}
+
+/// Returns a warning if an offset looks like a Unix time in seconds. Busy partitions have such offsets too, so show
+/// the warning only if no partition has reached the offset.
+#[must_use]
+pub fn unix_seconds_warning(offset: i64) -> Option<String> {
+    let time = Timestamp::from_second(offset).ok().filter(|_| UNIX_SECONDS.contains(&offset))?;
+    Some(format!(
+        "{offset} is read as an offset, and is beyond the end of the log; for the Unix time in seconds ({time}), \
+         write @{offset}"
+    ))
 }
 
 /// The former name of [`position`].

@@ -126,6 +126,9 @@ function searchReach({ reached, more }, query) {
 /// (`query.seen`).
 const searchedSinceMatch = ({ searched }, query) => searched + (Number(query.seen) || 0);
 
+const emptyMessage = ({ from, at }) =>
+  from === "offset" && Number(at) >= 1e9 ? `There are no records from offset ${at} on. If it is a Unix time, select "From a time".` : "There are no records here.";
+
 function list(told, topic, query, session) {
   const { records: found, open, searched, more } = told;
   const opened = query.open;
@@ -149,7 +152,7 @@ function list(told, topic, query, session) {
     open && !here && h("section", { class: "opened", key: "opened" }, h("h2", null, `Partition ${opened.replace(":", ", offset ")}`), detail(open, topic, query, session)),
     found.length
       ? table("Records", columns, found, placeOf, { after })
-      : h("p", { class: "empty" }, searched ? `No match in ${many(searchedSinceMatch(told, query), "record")}${searchReach(told, query)}.` : more ? "" : "There are no records here."),
+      : h("p", { class: "empty" }, searched ? `No match in ${many(searchedSinceMatch(told, query), "record")}${searchReach(told, query)}.` : more ? "" : emptyMessage(query)),
   ];
 }
 

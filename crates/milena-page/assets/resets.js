@@ -62,6 +62,8 @@ export function resetGroup(details) {
       { name: "To", number: true, cell: ({ to: next }) => count(next) },
     ];
     const outcome = told.forced ? forcedOutcome(told.forced) : h("p", null, preview ? "Dry run; nothing was changed:" : "The offsets were reset.");
-    return [outcome, table("Offsets", columns, told.partitions, (one) => `${one.topic}-${one.partition}`)];
+    const isBeyondEnd = where === "offset" && told.partitions.every((one) => one.to < at);
+    const warning = isBeyondEnd && h("p", { class: "warn" }, `Offset ${at} is beyond the end of the log, so the end is used. If it is a Unix time, reset to a timestamp instead.`);
+    return [outcome, warning, table("Offsets", columns, told.partitions, (one) => `${one.topic}-${one.partition}`)];
   });
 }

@@ -66,6 +66,12 @@ pub const TARGETS: &[Target] = &[
         },
         seeds: || vec![b"*=1,192.0.2.1=20,::1=3".to_vec()],
     },
+    Target {
+        name: "offsets_csv",
+        longest: 512,
+        run: |input| _ = milena_admin::parse_offsets_csv(&String::from_utf8_lossy(input), "g"),
+        seeds: || vec![b"topic;partition;offset\r\na;0;5\r\n".to_vec(), b"\"g\",a,0,5\nh,a,0,6\n".to_vec()],
+    },
     Target { name: "yaml", longest: 4096, run: yaml::check, seeds: yaml::samples },
     Target { name: "batch", longest: 8192, run: wire::batch, seeds: samples::batches },
     Target { name: "message_set", longest: 8192, run: wire::message_set, seeds: samples::message_sets },

@@ -1,7 +1,8 @@
 //! Resets group offsets in two steps: plan the changes, then commit them.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::BTreeMap;
 
+use bytes::Bytes;
 use kafka_protocol::{
     messages::{
         OffsetCommitRequest,
@@ -11,7 +12,10 @@ use kafka_protocol::{
 };
 use serde::Serialize;
 
-use crate::{Cluster, Error, OffsetSpec, Offsets, Progress, Result, Topic};
+use crate::{Cluster, Error, OffsetSpec, Offsets, Result, Topic};
+
+/// Tagged field of OffsetCommit that distinguishes a reset from the late commit of a removed member.
+pub const RESET_TAG: i32 = 0x4d25;
 
 /// The target of an offset reset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,31 +54,15 @@ impl Cluster {
         topics: &[&str],
         destination: Destination,
     ) -> Result<Vec<Change>> {
-        let names = [group.to_owned()];
-        let mut committed: HashMap<(String, i32), i64> = HashMap::new();
-        // The partitions that the group consumes. For a share group, these can be more than the keys of
-        // `committed`, because it can consume a partition that has no start offset yet.
-        let mut read: HashSet<(String, i32)> = HashSet::new();
-        if let Some(share) = self.find_share_group(group).await? {
-            for Progress { topic, partition, committed: start, .. } in share.progress {
-                committed.extend(start.map(|start| ((topic.clone(), partition), start)));
-                read.insert((topic, partition));
-            }
-        } else {
-            for (coordinator, names) in self.coordinators(&names).await? {
-                let offsets = self.committed(coordinator, names).await?.into_values().flatten();
-                committed.extend(offsets.map(|(topic, partition, offset)| ((topic, partition), offset)));
-            }
-            read.extend(committed.keys().cloned());
-        }
+        let committed = self.group_offsets(group).await?;
         let topics: Vec<Topic> = match topics {
             [] => {
-                let mut names: Vec<&str> = read.iter().map(|(topic, _)| topic.as_str()).collect();
+                let mut names: Vec<&str> = committed.keys().map(|(topic, _)| topic.as_str()).collect();
                 names.sort_unstable();
                 names.dedup();
                 let mut topics = self.topics_that_exist(&names).await?;
                 for topic in &mut topics {
-                    let is_read = |partition: i32| read.contains(&(topic.name.clone(), partition));
+                    let is_read = |partition: i32| committed.contains_key(&(topic.name.clone(), partition));
                     topic.partitions.retain(|partition| is_read(partition.partition));
                 }
                 topics
@@ -90,7 +78,7 @@ impl Cluster {
         let mut changes = Vec::new();
         for (place, first) in earliest {
             let Some(end) = latest.get(&place).copied() else { continue };
-            let from = committed.get(&place).copied();
+            let from = committed.get(&place).copied().flatten();
             let to = match destination {
                 Destination::Place(OffsetSpec::Earliest) => first,
                 Destination::Place(OffsetSpec::Latest) => end,
@@ -105,6 +93,54 @@ impl Cluster {
             changes.push(Change { topic, partition, from, to: to.clamp(first, end.max(first)) });
         }
         Ok(changes)
+    }
+
+    /// Plans a reset to a separate offset in each partition. The result has one change per offset, in order.
+    ///
+    /// # Errors
+    /// Fails if a partition does not exist or is offline, or a broker does not respond.
+    pub async fn plan_reset_to_offsets(&self, group: &str, offsets: &Offsets) -> Result<Vec<Change>> {
+        let mut partitions: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
+        for (topic, partition) in offsets.keys() {
+            partitions.entry(topic).or_default().push(*partition);
+        }
+        let mut topics = Vec::new();
+        for (name, partitions) in partitions {
+            topics.push(self.topic(name).await?.with_only(&partitions)?);
+        }
+        let committed = self.group_offsets(group).await?;
+        let earliest = self.offsets(&topics, OffsetSpec::Earliest, false).await?;
+        let latest = self.offsets(&topics, OffsetSpec::Latest, false).await?;
+        let mut changes = Vec::new();
+        for (key, &offset) in offsets {
+            let (topic, partition) = key.clone();
+            let (Some(&first), Some(&end)) = (earliest.get(key), latest.get(key)) else {
+                return Err(Error::leaderless(&format!("partition {partition} of topic {topic}")));
+            };
+            let from = committed.get(key).copied().flatten();
+            changes.push(Change { topic, partition, from, to: offset.min(end).max(first) });
+        }
+        Ok(changes)
+    }
+
+    /// Returns a group's committed offsets. Only a share group can have a partition without an offset.
+    ///
+    /// # Errors
+    /// Fails if the user may not describe the group, or its coordinator does not respond.
+    pub async fn group_offsets(&self, group: &str) -> Result<BTreeMap<(String, i32), Option<i64>>> {
+        if let Some(share) = self.find_share_group(group).await? {
+            return Ok(share
+                .progress
+                .into_iter()
+                .map(|it| ((it.topic, it.partition), it.committed))
+                .collect());
+        }
+        let mut committed = BTreeMap::new();
+        for (coordinator, names) in self.coordinators(&[group.to_owned()]).await? {
+            let offsets = self.committed(coordinator, names).await?.into_values().flatten();
+            committed.extend(offsets.map(|(topic, partition, offset)| ((topic, partition), Some(offset))));
+        }
+        Ok(committed)
     }
 
     /// Commits new offsets for a group that has no members.
@@ -152,4 +188,5 @@ pub(super) fn commit_request(group: &str, changes: &[Change]) -> OffsetCommitReq
         .with_group_id(StrBytes::from_string(group.to_owned()).into())
         .with_generation_id_or_member_epoch(-1)
         .with_topics(topics.collect())
+        .with_unknown_tagged_field(RESET_TAG, Bytes::new())
 }

@@ -7,7 +7,7 @@ mod source;
 use std::io::{self, IsTerminal as _, Write};
 
 use milena_admin::{
-    Cluster, Query, Record, Start,
+    Cluster, OffsetSpec, Query, Record, Start,
     schemas::{DecodedRecord, Decoder, Part, Primitive},
     user_input,
 };
@@ -19,7 +19,7 @@ use crate::{
     args::{Connect, Output},
     input::{
         filter::{Filter, HeaderFilter, header, pattern},
-        glob,
+        glob, print_warnings,
     },
     output::{
         Out, Progress, Style, count, escape,
@@ -188,6 +188,12 @@ pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> CommandResult 
     {
         eprintln!("warning: --to {number} is read as a date; for an offset, use --to-offset {number}");
     }
+    if let Start::Offset(offset) = start {
+        warn_of_unix_seconds(offset, &topics, &args.partition, cluster).await?;
+    }
+    if let Some(offset) = args.to.and(end.offset) {
+        warn_of_unix_seconds(offset, &topics, &args.partition, cluster).await?;
+    }
     let query = |topic: &String| Query {
         partitions: args.partition.clone(),
         before: end.time,
@@ -255,6 +261,24 @@ pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> CommandResult 
     drop(printer.progress);
     if printer.printed == 0 && io::stderr().is_terminal() {
         eprintln!("{}", no_records_message(printer.seen, printer.oldest, start, end));
+    }
+    Ok(())
+}
+
+/// Warns if `offset` looks like a Unix time, and no selected partition has reached it.
+async fn warn_of_unix_seconds(
+    offset: i64,
+    topics: &[String],
+    partitions: &[i32],
+    cluster: &Cluster,
+) -> CommandResult {
+    let Some(warning) = user_input::unix_seconds_warning(offset) else { return Ok(()) };
+    let mut topics = cluster.topics_named(&topics.iter().map(String::as_str).collect::<Vec<_>>()).await?;
+    for topic in &mut topics {
+        topic.partitions.retain(|it| partitions.is_empty() || partitions.contains(&it.partition));
+    }
+    if cluster.offsets(&topics, OffsetSpec::Latest, false).await?.values().all(|end| *end < offset) {
+        print_warnings(&[warning]);
     }
     Ok(())
 }

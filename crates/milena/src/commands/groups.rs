@@ -28,6 +28,8 @@ Examples:
   milena groups reset billing --topic orders --to beginning
   milena groups reset billing --topic orders:3 --by 1    skip one record in partition 3
   milena groups reset billing --topic orders:3 --to 41 --force    reset a running group
+  milena groups reset billing --export > offsets.csv     save the current offsets
+  milena groups reset billing --from-file offsets.csv    return to the saved offsets
   milena groups delete-offsets billing --topic returns
   milena groups delete billing";
 

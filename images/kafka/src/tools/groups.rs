@@ -141,6 +141,11 @@ async fn reset(cluster: &Cluster, group: &str, flags: &Flags) -> CliResult {
         let partitions = topics.get(change.topic.as_str()).filter(|partitions| !partitions.is_empty());
         partitions.is_none_or(|partitions| list(partitions).any(|one| one.parse() == Ok(change.partition)))
     });
+    if let Destination::Offset(offset) = destination(flags)? {
+        for Change { topic, partition, to, .. } in changes.iter().filter(|change| change.to != offset) {
+            eprintln!("WARN: Offset {offset} of {topic}-{partition} is out of range; using offset {to}.");
+        }
+    }
     if flags.has("execute") {
         cluster.reset(group, &changes).await?;
     } else if !flags.has("dry-run") {

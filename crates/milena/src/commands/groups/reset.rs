@@ -1,6 +1,8 @@
 //! `milena groups reset`
 
-use std::time::Duration;
+mod saved_offsets;
+
+use std::{path::PathBuf, time::Duration};
 
 use milena_admin::{
     Change, Cluster, Destination, ForcedReset, OffsetSpec, ResetOutcome, Start, units, user_input,
@@ -18,16 +20,22 @@ pub struct Args {
     /// Group to reset
     group: String,
     /// New position: beginning, end, an offset or a time ('2 hours ago')
-    #[arg(long, value_name = "POSITION", value_parser = destination, required_unless_present = "by")]
+    #[arg(long, value_name = "POSITION", value_parser = destination, required_unless_present_any = ["by", "from_file", "export"])]
     to: Option<Destination>,
     /// Shift the offsets by N. A negative N moves them back
     #[arg(long, value_name = "N", allow_negative_numbers = true, conflicts_with = "to")]
     by: Option<i64>,
+    /// Reset to the offsets in a CSV file from --export or kafka-consumer-groups.sh. - is standard input
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["to", "by"])]
+    from_file: Option<PathBuf>,
+    /// Change nothing, and print the current offsets as TOPIC,PARTITION,OFFSET lines, to save them for --from-file
+    #[arg(long, conflicts_with_all = ["to", "by", "from_file", "force"])]
+    export: bool,
     /// Topics, or partitions of them, to reset [default: all with committed offsets]
     #[arg(long = "topic", value_name = "TOPIC[:N,N]", value_parser = parse_topic_partitions)]
     topics: Vec<TopicPartitions>,
     /// Reset only these partitions. Requires a single topic
-    #[arg(short, long, value_name = "N", value_delimiter = ',')]
+    #[arg(short, long, value_name = "N", value_delimiter = ',', conflicts_with_all = ["from_file", "export"])]
     partition: Vec<i32>,
     /// If the group does not exist yet, create it as a share group instead of a consumer group
     #[arg(long)]
@@ -69,6 +77,13 @@ fn parse_timeout(text: &str) -> Result<Duration, &'static str> {
 }
 
 impl Args {
+    /// Returns whether `--topic` and `--partition` select a partition.
+    fn selects(&self, topic: &str, partition: i32) -> bool {
+        let includes = |partitions: &[i32]| partitions.is_empty() || partitions.contains(&partition);
+        let is_named = self.topics.iter().any(|it| it.topic == topic && includes(&it.partitions));
+        (self.topics.is_empty() || is_named) && includes(&self.partition)
+    }
+
     /// Keeps only the changes to the partitions that `--topic` and `--partition` select.
     fn retain_named(&self, changes: &mut Vec<Change>) -> CommandResult {
         let mut topics: Vec<&str> = changes.iter().map(|change| change.topic.as_str()).collect();
@@ -84,13 +99,6 @@ impl Args {
                 advice,
             ));
         }
-        let of_topic = |part: &TopicPartitions, topic: &str| part.topic == topic;
-        let named = |topic: &str, partition: i32| {
-            let mut parts = self.topics.iter().filter(|part| of_topic(part, topic)).peekable();
-            let by_topic = parts.peek().is_none()
-                || parts.any(|part| part.partitions.is_empty() || part.partitions.contains(&partition));
-            by_topic && (self.partition.is_empty() || self.partition.contains(&partition))
-        };
         let missing = |topic: &str, partition: &i32| {
             let there = changes.iter().any(|change| change.topic == topic && change.partition == *partition);
             (!there).then(|| {
@@ -112,7 +120,7 @@ impl Args {
         if let Some(stop) = wanted.chain(of_one).find_map(|(topic, partition)| missing(topic, partition)) {
             return Err(stop);
         }
-        changes.retain(|change| named(&change.topic, change.partition));
+        changes.retain(|change| self.selects(&change.topic, change.partition));
         Ok(())
     }
 }
@@ -129,8 +137,7 @@ fn destination(text: &str) -> Result<Destination, String> {
     })
 }
 
-pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> CommandResult {
-    let Some(destination) = args.to.or(args.by.map(Destination::Shift)) else { return Ok(()) };
+async fn plan(args: &Args, destination: Destination, cluster: &Cluster) -> Result<Vec<Change>, CommandError> {
     let mut topics: Vec<&str> = args.topics.iter().map(|part| part.topic.as_str()).collect();
     topics.sort_unstable();
     topics.dedup();
@@ -159,6 +166,20 @@ pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> CommandResult 
             advice,
         ));
     }
+    if let Destination::Offset(offset) = destination
+        && changes.iter().all(|change| change.to < offset)
+    {
+        print_warnings(user_input::unix_seconds_warning(offset).as_slice());
+    }
+    Ok(changes)
+}
+
+pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> CommandResult {
+    let changes = match (args.to.or(args.by.map(Destination::Shift)), &args.from_file) {
+        (Some(destination), _) => plan(&args, destination, cluster).await?,
+        (None, Some(path)) => saved_offsets::plan(&args, path, cluster).await?,
+        (None, None) => return saved_offsets::export(&args, cluster, out).await,
+    };
     out.show(
         &changes,
         |change| format!("{}-{}", change.topic, change.partition),

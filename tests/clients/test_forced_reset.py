@@ -12,7 +12,7 @@ import pytest
 
 from conftest import Admin
 from harness import broker as broker_module
-from harness import clients, mirror, shares, streams, wait
+from harness import clients, mirror, shares, streams, venvs, wait
 from harness.cli import milena
 from harness.records import Record, numbered
 from harness.share_groups import ShareGroup
@@ -42,6 +42,19 @@ MATRIX = [(library, style) for library, styles in STYLES.items() for style in st
 # The bad record has offset 3.
 BEFORE, AFTER = numbered(3, partition=0), numbered(3, "after", partition=0)
 PATIENT, NO_WAIT = ("--timeout", f"{wait.PATIENCE // 2}s"), ("--timeout", "0s")
+STUCK_AIOKAFKA = """
+import asyncio, sys
+from aiokafka import AIOKafkaConsumer, TopicPartition
+
+async def main(server, name):
+    async with AIOKafkaConsumer(name, bootstrap_servers=server, group_id=name, auto_offset_reset="earliest") as records:
+        async for record in records:
+            if record.value == b"bad":
+                records.seek(TopicPartition(name, 0), record.offset)
+                await asyncio.sleep(0.2)
+
+asyncio.run(main(*sys.argv[1:]))
+"""
 
 
 def fill(server, name, partitions=1):
@@ -162,12 +175,31 @@ def test_late_commits_are_rejected_also_by_the_next_coordinator(start_broker, na
     assert (member.commit(), member.committed()) == (UNKNOWN_MEMBER_ID, 4)
 
 
-def test_next_commit_restores_the_rules_for_an_empty_group(broker, name):
+@pytest.mark.parametrize("protocol", ["classic", "consumer", "streams"])
+def test_fence_rejects_only_commits_that_removed_members_send(broker, name, protocol):
     fill(broker, name)
-    member = ManualMember(broker, name, "classic")
+    member = ManualMember(broker, name, protocol)
     force(broker, name, *NO_WAIT)
+    assert member.group.commit(name, 0, "assigns-partitions-itself") == 0
+    assert Transaction(broker, name).send_offset(name, name, 2).end(commit=False) == 0
     milena(*reset_words(broker, name, to=5))
-    assert member.commit(epoch=-1) == 0
+    assert (member.commit(epoch=-1), member.committed()) == (UNKNOWN_MEMBER_ID, 5)
+    # Only this member's session is long enough for a slow test.
+    if protocol == "classic":
+        assert member.group.commit(name, 0) == UNKNOWN_MEMBER_ID
+
+
+@pytest.mark.long
+def test_aiokafka_skips_a_record(broker, name):
+    admin = fill(broker, name)
+    command = [venvs.python("aiokafka-0.15.0"), "-c", STUCK_AIOKAFKA, broker.bootstrap, name]
+    with subprocess.Popen(command) as application:
+        try:
+            await_offset(admin, name, 3)
+            force(broker, name, *PATIENT)
+            await_offset(admin, name, 7)
+        finally:
+            application.kill()
 
 
 def test_open_transaction_does_not_undo_the_reset(broker, name):

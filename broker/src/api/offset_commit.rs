@@ -8,7 +8,7 @@ use kafka_protocol::{
         offset_commit_response::{OffsetCommitResponsePartition, OffsetCommitResponseTopic},
     },
 };
-use milena_admin::FORCED_RESET_TAG;
+use milena_admin::{FORCED_RESET_TAG, RESET_TAG};
 use milena_auth::acl::{AclOperation, AclResourceType};
 use milena_control::cluster::ClusterImage;
 use milena_coordinators::groups::{
@@ -34,6 +34,14 @@ const TOPIC_IDS: i16 = 10;
 const DEFAULT_RETENTION: i64 = -1;
 /// Maximum number of offsets to format for an audit line. The audit log truncates the line before that.
 const MAX_AUDITED_OFFSETS: usize = 100;
+
+/// The purpose of a commit, which Milena's own tools state in tagged fields.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum CommitKind {
+    Ordinary,
+    Reset,
+    ForcedReset,
+}
 
 /// Handles OffsetCommit.
 pub async fn handle(
@@ -73,11 +81,16 @@ pub async fn handle(
         knows_group_id_not_found: call.head.api_version >= KNOWS_GROUP_ID_NOT_FOUND,
         topics,
     };
-    let is_forced = request.unknown_tagged_fields.contains_key(&FORCED_RESET_TAG);
+    let kind = match &request.unknown_tagged_fields {
+        tags if tags.contains_key(&FORCED_RESET_TAG) => CommitKind::ForcedReset,
+        tags if tags.contains_key(&RESET_TAG) => CommitKind::Reset,
+        _ => CommitKind::Ordinary,
+    };
     // A forced reset disrupts the group, so it applies to all partitions or to none.
-    let is_rejected = commit.topics.is_empty() || (is_forced && spread_error(&mut responses));
+    let is_rejected =
+        commit.topics.is_empty() || (kind == CommitKind::ForcedReset && spread_error(&mut responses));
     if !is_rejected && !fill_proxied(&mut responses, mirrors.relay.commit(&commit, None).await) {
-        fill(&mut responses, commit_to(call, coordinators, commit, is_forced).await);
+        fill(&mut responses, commit_to(call, coordinators, commit, kind).await);
     }
     if caught_up.is_err() {
         retry_unknown(&mut responses);
@@ -135,19 +148,21 @@ async fn commit_to(
     call: &Call,
     coordinators: &Coordinators,
     commit: CommitRequest,
-    is_forced: bool,
+    kind: CommitKind,
 ) -> Result<Vec<CommittedTopic>, Error> {
     let group_id = commit.group_id.clone();
-    let change = is_forced.then(|| describe_forced_reset(&commit));
+    let change = (kind == CommitKind::ForcedReset).then(|| describe_forced_reset(&commit));
     let mut was_reset = false;
     let committed = coordinators
         .groups
         .ask(&group_id, |coordinator, token, now_ms, effects| {
             call.admit_group(coordinator, &group_id);
-            if is_forced {
-                was_reset = coordinator.force_reset(commit, token, now_ms, effects);
-            } else {
-                coordinator.commit(commit, token, now_ms, effects);
+            match kind {
+                CommitKind::Ordinary => coordinator.commit(commit, token, now_ms, effects),
+                CommitKind::Reset => coordinator.commit_unfenced(commit, token, now_ms, effects),
+                CommitKind::ForcedReset => {
+                    was_reset = coordinator.force_reset(commit, token, now_ms, effects)
+                }
             }
         })
         .await;

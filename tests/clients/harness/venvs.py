@@ -21,6 +21,7 @@ ENVIRONMENTS = {
     "kafka-python-1.4.7": (None, ["kafka-python==1.4.7", *CODECS]),
     "kafka-python-1.3.5": ("python3.6", ["kafka-python==1.3.5", *OLD_CODECS]),
     "pykafka-2.8.0": ("python3.6", ["pykafka==2.8.0", "xxhash==3.2.0", *OLD_CODECS]),
+    "aiokafka-0.15.0": (None, ["aiokafka==0.15.0"]),
     "kazoo-2.11.0": (None, ["kazoo==2.11.0"]),
     "msk-signer-1.0.2": (None, ["aws-msk-iam-sasl-signer-python==1.0.2"]),
     "openapi-0.7.2": (None, ["openapi-spec-validator==0.7.2"]),

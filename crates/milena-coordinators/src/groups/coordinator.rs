@@ -1,6 +1,7 @@
 //! All groups of one partition of `__consumer_offsets`.
 
 mod cleanup;
+mod commit_fence;
 mod consumer;
 mod copies;
 mod forced_reset;
@@ -17,6 +18,7 @@ mod writes;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
+use commit_fence::CommitFence;
 pub use consumer::Migration;
 use copies::Copied;
 pub use copies::{CopiedMember, OffsetChange, SourceResponse};
@@ -53,8 +55,8 @@ struct Slot<R> {
     /// Whether clients have changed offsets since the last cleanup. As in Kafka, the group then exists until
     /// the next cleanup, even without members and offsets.
     has_recent_offsets: bool,
-    /// Whether the group's latest commit was a forced reset.
-    is_just_reset: bool,
+    /// Set when a reset or a rewind removes members, until a member commits.
+    fence: Option<Box<CommitFence>>,
     /// The group's estimated memory in bytes, as counted in [`Coordinator::memory_bytes`].
     bytes: usize,
 }
@@ -71,7 +73,7 @@ impl<R> Slot<R> {
             last_write: None,
             copied: None,
             has_recent_offsets: false,
-            is_just_reset: false,
+            fence: None,
             bytes: 0,
         })
     }
@@ -433,7 +435,7 @@ impl<R> Coordinator<R> {
         Some(result)
     }
 
-    /// Updates the group's timer and memory estimate, or drops the group if it is unused.
+    /// Updates the group's timer, fence and memory estimate, or drops the group if it is unused.
     fn reschedule(&mut self, group_id: &str) {
         let Some((group_id, slot)) = self.groups.get_key_value(group_id) else { return };
         let group_id = group_id.clone();
@@ -453,8 +455,12 @@ impl<R> Coordinator<R> {
         if unused {
             self.groups.remove(&group_id);
         } else if let Some(slot) = self.groups.get_mut(&group_id) {
-            slot.bytes =
-                GROUP_BYTES + group_id.len() + slot.group.memory_bytes() + slot.offsets.memory_bytes();
+            slot.update_fence();
+            slot.bytes = GROUP_BYTES
+                + group_id.len()
+                + slot.group.memory_bytes()
+                + slot.offsets.memory_bytes()
+                + slot.fence.as_ref().map_or(0, |fence| fence.bytes);
             self.bytes += slot.bytes;
             slot.scheduled_ms = wanted_ms;
         }

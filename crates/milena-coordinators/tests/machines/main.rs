@@ -10,6 +10,7 @@
 )]
 
 mod both_protocols;
+mod commit_fence;
 mod consumer_scripts;
 mod consumers;
 mod copies;

@@ -39,8 +39,13 @@ impl<R> Group<R> {
         Ok(left)
     }
 
-    /// Removes all members. Their commits fail until they have joined again.
-    pub(crate) fn remove_all(&mut self, reason: &'static str, cx: &mut Context<'_, R>) {
+    /// Returns each member's ID and session timeout in milliseconds.
+    pub(crate) fn session_timeouts(&self) -> Vec<(&str, i32)> {
+        self.members.values().map(|member| (member.member_id.as_str(), member.session_timeout_ms)).collect()
+    }
+
+    /// Removes all members and writes the empty group to the log, even if a rebalance is waiting for new members.
+    pub(crate) fn make_empty(&mut self, reason: &'static str, cx: &mut Context<'_, R>) {
         let member_ids: Vec<String> = self.members.keys().cloned().collect();
         for member_id in &member_ids {
             cx.out.events.push(self.removed_event(member_id, reason));
@@ -49,11 +54,6 @@ impl<R> Group<R> {
         if let Some(member_id) = member_ids.last() {
             self.rebalance_without(member_id, cx);
         }
-    }
-
-    /// Removes all members and writes the empty group to the log, even if a rebalance is waiting for new members.
-    pub(crate) fn make_empty(&mut self, reason: &'static str, cx: &mut Context<'_, R>) {
-        self.remove_all(reason, cx);
         self.complete_join(cx);
     }
 

@@ -4,10 +4,23 @@ use std::cmp::Ordering;
 
 use super::Group;
 use super::state::Member;
-use crate::groups::Error;
 use crate::groups::offsets::{CommitRequest, CommitTopic, ExpiryBase};
+use crate::groups::{Config, Error};
 
 impl<R> Group<R> {
+    /// Returns each member's ID and session timeout in milliseconds.
+    pub(crate) fn session_timeouts(&self, config: &Config) -> Vec<(&str, i32)> {
+        let default_ms = config.timeouts(&self.group_id).session_ms;
+        let timeout_ms =
+            |member: &Member| member.metadata.classic.as_ref().map_or(default_ms, |it| it.session_timeout_ms);
+        self.state.members.iter().map(|(id, member)| (&**id, timeout_ms(member))).collect()
+    }
+
+    /// Returns whether the group has members, and the target assignment covers them.
+    pub(crate) fn has_assignment(&self) -> bool {
+        !self.is_empty() && self.state.target_epoch() >= self.state.epoch()
+    }
+
     /// Checks whether the client may commit these offsets now.
     ///
     /// # Errors

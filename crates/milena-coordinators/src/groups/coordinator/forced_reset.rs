@@ -4,8 +4,6 @@ use super::{Coordinator, Group};
 use crate::groups::offsets::CommitRequest;
 use crate::groups::{Effects, Error, Response};
 
-const REMOVAL_REASON: &str = "its offsets were reset";
-
 impl<R> Coordinator<R> {
     /// Removes all members of a group and then commits the offsets. Returns whether the request was accepted.
     /// The response is a [`Response::Commit`], sent once both changes are committed.
@@ -23,14 +21,8 @@ impl<R> Coordinator<R> {
         }
         let group_id = request.group_id.clone();
         self.run(&group_id, now_ms, effects, |slot, cx| {
-            match &mut slot.group {
-                Group::Classic(group) => group.make_empty(REMOVAL_REASON, cx),
-                Group::Consumer(group) => group.make_empty(REMOVAL_REASON, cx),
-                Group::Streams(group) => group.make_empty(REMOVAL_REASON, cx),
-                Group::Share(_) => {}
-            }
+            slot.remove_members("its offsets were reset", cx);
             slot.commit(request, token, cx);
-            slot.is_just_reset = true;
         });
         true
     }

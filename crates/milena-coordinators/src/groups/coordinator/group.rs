@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crate::groups::classic::{self, Context};
 use crate::groups::log::Record;
 use crate::groups::offsets::{CommitRequest, ExpiryBase};
-use crate::groups::{Error, Response, consumer, share, streams};
+use crate::groups::{Config, Error, Response, consumer, share, streams};
 
 /// A group of any type.
 #[derive(Debug)]
@@ -69,6 +69,26 @@ impl<R> Group<R> {
 
     pub(super) fn is_subscribed_to(&self, topic: &str) -> bool {
         either!(self, is_subscribed_to(topic))
+    }
+
+    /// Returns the ID and the session timeout in milliseconds of each member that can commit offsets.
+    pub(super) fn session_timeouts(&self, config: &Config) -> Vec<(&str, i32)> {
+        match self {
+            Self::Classic(group) => group.session_timeouts(),
+            Self::Consumer(group) => group.session_timeouts(config),
+            Self::Streams(group) => group.session_timeouts(config),
+            Self::Share(_) => Vec::new(),
+        }
+    }
+
+    /// Returns whether the group has members that can commit offsets, and an assignment for them.
+    pub(super) fn has_assignment(&self) -> bool {
+        match self {
+            Self::Classic(group) => group.state() == classic::State::Stable,
+            Self::Consumer(group) => group.has_assignment(),
+            Self::Streams(group) => group.has_assignment(),
+            Self::Share(_) => false,
+        }
     }
 
     pub(super) fn expiry_base(&self) -> Option<ExpiryBase> {

@@ -16,6 +16,20 @@ use crate::groups::{Config, Effects, Error, Response};
 impl<R> Coordinator<R> {
     /// Handles OffsetCommit. The response is a [`Response::Commit`], sent once the records are committed.
     pub fn commit(&mut self, request: CommitRequest, token: R, now_ms: i64, effects: &mut Effects<R>) {
+        match self.check_fence(&request, false, now_ms) {
+            Ok(()) => self.commit_unfenced(request, token, now_ms, effects),
+            Err(error) => effects.replies.push((token, Response::Commit(Err(error)))),
+        }
+    }
+
+    /// Handles an OffsetCommit that cannot come from a removed member, such as a reset by Milena's own tools.
+    pub fn commit_unfenced(
+        &mut self,
+        request: CommitRequest,
+        token: R,
+        now_ms: i64,
+        effects: &mut Effects<R>,
+    ) {
         let admitted = self.check_version(&request).and_then(|()| self.admit_commit(&request, false, now_ms));
         if let Err(error) = admitted {
             return effects.replies.push((token, Response::Commit(Err(error))));
@@ -54,13 +68,6 @@ impl<R> Coordinator<R> {
             return Err(Error::InvalidGroupId);
         }
         match self.groups.get(request.group_id.as_str()) {
-            // A fenced Java member of the consumer protocol keeps its id and commits without an epoch. The empty
-            // group would accept that like an admin client's commit (safety rule 29).
-            Some(slot)
-                if slot.is_just_reset && request.generation_id < 0 && !request.member_id.is_empty() =>
-            {
-                Err(Error::UnknownMemberId)
-            }
             Some(slot) => slot.group.validate_commit(request, in_transaction),
             None if request.generation_id < 0 => {
                 self.check_memory(&request.group_id)?;
@@ -172,7 +179,9 @@ impl<R> Coordinator<R> {
 impl<R> Slot<R> {
     pub(super) fn commit(&mut self, request: CommitRequest, token: R, cx: &mut Context<'_, R>) {
         self.has_recent_offsets = true;
-        self.is_just_reset = false;
+        if request.generation_id >= 0 {
+            self.fence = None;
+        }
         if let Group::Classic(group) = &mut self.group {
             group.committed(&request.member_id, cx.now_ms);
         }

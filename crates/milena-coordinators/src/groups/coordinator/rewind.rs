@@ -33,10 +33,8 @@ impl<R> Coordinator<R> {
                 slot.offsets.apply(&key, value.clone(), record_offset);
                 // Unlike the clients of newer protocols, a classic member may not check leader epochs. It would
                 // keep its position and commit it again.
-                if let Group::Classic(group) = &mut slot.group
-                    && group.is_subscribed_to(&key.topic)
-                {
-                    group.remove_all("its offsets were rewound", cx);
+                if matches!(&slot.group, Group::Classic(group) if group.is_subscribed_to(&key.topic)) {
+                    slot.remove_members("its offsets were rewound", cx);
                 }
                 cx.out.write(key.group_id.clone(), vec![Record::Offset { key, value }], Completion::None);
             });

@@ -18,7 +18,9 @@ impl<R> Coordinator<R> {
         now_ms: i64,
         effects: &mut Effects<R>,
     ) {
-        if let Err(error) = self.admit_commit(&request, true, now_ms) {
+        let admitted =
+            self.check_fence(&request, true, now_ms).and_then(|()| self.admit_commit(&request, true, now_ms));
+        if let Err(error) = admitted {
             // Before TxnOffsetCommit v6, producers do not understand STALE_MEMBER_EPOCH, so return
             // ILLEGAL_GENERATION instead.
             let is_unknown = error == Error::StaleMemberEpoch && !request.knows_group_id_not_found;

@@ -2,11 +2,22 @@
 
 use super::Group;
 use super::state::Member;
-use crate::groups::Error;
 use crate::groups::log::streams::{Role, Task};
 use crate::groups::offsets::{CommitRequest, CommitTopic, ExpiryBase};
+use crate::groups::{Config, Error};
 
 impl<R> Group<R> {
+    /// Returns each member's ID and session timeout in milliseconds.
+    pub(crate) fn session_timeouts(&self, config: &Config) -> Vec<(&str, i32)> {
+        let timeout_ms = config.streams.of(&self.group_id).session_timeout_ms;
+        self.state.members.keys().map(|id| (&**id, timeout_ms)).collect()
+    }
+
+    /// Returns whether the group has members, and the target assignment covers them.
+    pub(crate) fn has_assignment(&self) -> bool {
+        !self.is_empty() && self.state.target_epoch() >= self.state.epoch()
+    }
+
     /// Checks whether the client may commit these offsets now.
     ///
     /// # Errors

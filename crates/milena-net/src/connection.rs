@@ -129,10 +129,14 @@ impl Peer {
 impl Connection {
     /// Wraps an accepted or outgoing TCP stream to `remote`.
     pub(super) fn new(tcp: TcpStream, remote: SocketAddr) -> io::Result<Connection> {
+        let peer = Peer::new(remote, tcp.local_addr()?);
+        Ok(Connection::with_peer(tcp, peer))
+    }
+
+    pub(super) fn with_peer(tcp: TcpStream, peer: Peer) -> Connection {
         static NEXT_NUMBER: AtomicU64 = AtomicU64::new(0);
         let number = NEXT_NUMBER.fetch_add(1, Ordering::Relaxed);
-        let peer = Peer::new(remote, tcp.local_addr()?);
-        Ok(Connection { tcp, tls: None, peer: Arc::new(peer), low_watermark: AtomicUsize::new(1), number })
+        Connection { tcp, tls: None, peer: Arc::new(peer), low_watermark: AtomicUsize::new(1), number }
     }
 
     /// Connects to another broker.

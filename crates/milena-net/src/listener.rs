@@ -2,13 +2,15 @@
 
 use std::{
     io,
-    net::{Ipv6Addr, SocketAddr},
+    net::{Ipv4Addr, Ipv6Addr, SocketAddr},
 };
 
+use futures::future::OptionFuture;
 use socket2::SockRef;
 use tokio::net::{TcpListener, TcpSocket};
+use tracing::warn;
 
-use super::Connection;
+use super::{Connection, Peer};
 
 /// Default length of the accept queue, which is Linux's default maximum.
 const BACKLOG: u16 = 4096;
@@ -36,16 +38,31 @@ fn bind_both_families(port: u16) -> io::Result<TcpSocket> {
     Ok(socket)
 }
 
-/// Accepts connections on one address.
+/// Binds `::1` if `address` includes 127.0.0.1, because `localhost` can resolve to either. A failure is not an
+/// error, because the host may have no IPv6.
+async fn bind_ipv6_loopback(address: SocketAddr) -> Option<TcpListener> {
+    if address.ip() != Ipv4Addr::LOCALHOST && address.ip() != Ipv4Addr::UNSPECIFIED {
+        return None;
+    }
+    let port = address.port();
+    let bound = TcpListener::bind((Ipv6Addr::LOCALHOST, port)).await;
+    if bound.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::AddrInUse) {
+        warn!("[::1]:{port} is in use, so clients of localhost:{port} may reach another program");
+    }
+    bound.ok()
+}
+
+/// Accepts connections on one port.
 #[derive(Debug)]
 pub struct Listener {
     tcp: TcpListener,
+    ipv6_loopback: Option<TcpListener>,
     address: SocketAddr,
 }
 
 impl Listener {
-    /// Listens on `address`, where `[::]` means all IPv4 and IPv6 addresses. `flag` is the command-line flag
-    /// that sets the address, for error messages.
+    /// Listens on `address`, where `[::]` means all IPv4 and IPv6 addresses, and 127.0.0.1 includes `::1` if
+    /// possible. `flag` is the command-line flag that sets the address, for error messages.
     ///
     /// # Errors
     /// Returns a message that explains the failure and how to fix it.
@@ -55,8 +72,10 @@ impl Listener {
                 true => bind_both_families(address.port())?.listen(BACKLOG.into())?,
                 false => TcpListener::bind(address).await?,
             };
-            SockRef::from(&tcp).listen(BACKLOG.into())?;
-            Ok(Listener { address: tcp.local_addr()?, tcp })
+            let address = tcp.local_addr()?;
+            let listener = Listener { tcp, ipv6_loopback: bind_ipv6_loopback(address).await, address };
+            listener.set_backlog(BACKLOG.into())?;
+            Ok(listener)
         };
         bound.await.map_err(|error: io::Error| match error.kind() {
             io::ErrorKind::AddrInUse => {
@@ -89,7 +108,10 @@ impl Listener {
     /// # Errors
     /// Returns the socket's error.
     pub fn set_backlog(&self, connections: i32) -> io::Result<()> {
-        SockRef::from(&self.tcp).listen(connections)
+        self.ipv6_loopback
+            .iter()
+            .chain([&self.tcp])
+            .try_for_each(|tcp| SockRef::from(tcp).listen(connections))
     }
 
     /// Accepts the next connection.
@@ -98,7 +120,16 @@ impl Listener {
     /// Returns the operating system's error, most likely that too many files are open.
     pub async fn accept(&self) -> io::Result<Connection> {
         loop {
-            let (tcp, remote) = self.tcp.accept().await?;
+            let ipv6 = OptionFuture::from(self.ipv6_loopback.as_ref().map(TcpListener::accept));
+            let (tcp, remote) = tokio::select! {
+                accepted = self.tcp.accept() => accepted?,
+                Some(accepted) = ipv6 => {
+                    // ACLs, quotas and zones for 127.0.0.1 must apply however a client resolves `localhost`.
+                    let as_ipv4 = |address: SocketAddr| (Ipv4Addr::LOCALHOST, address.port()).into();
+                    let (tcp, remote) = accepted?;
+                    return Ok(Connection::with_peer(tcp, Peer::new(as_ipv4(remote), as_ipv4(self.address))));
+                }
+            };
             // Skip a connection that is already closed.
             if let Ok(connection) = Connection::new(tcp, remote) {
                 return Ok(connection);
@@ -109,7 +140,7 @@ impl Listener {
 
 #[cfg(test)]
 mod tests {
-    use std::net::{IpAddr, Ipv4Addr};
+    use std::net::IpAddr;
 
     use tokio::net::TcpStream;
 
@@ -123,6 +154,29 @@ mod tests {
         for _ in 0..300 {
             std::net::TcpStream::connect_timeout(&listener.address(), crate::testing::TEST_TIMEOUT).unwrap();
         }
+    }
+
+    #[tokio::test]
+    async fn both_loopback_addresses_are_one_host() {
+        if TcpListener::bind("[::1]:0").await.is_err() {
+            return;
+        }
+        let listener = Listener::bind((Ipv4Addr::LOCALHOST, 0).into(), "").await.unwrap();
+        for host in ["::1", "127.0.0.1"] {
+            let client = TcpStream::connect((host, listener.address().port())).await.unwrap();
+            let accepted = listener.accept().await.unwrap();
+            let remote = (Ipv4Addr::LOCALHOST, client.local_addr().unwrap().port()).into();
+            assert_eq!((accepted.peer().remote, accepted.peer().local), (remote, listener.address()));
+        }
+    }
+
+    #[tokio::test]
+    async fn busy_ipv6_loopback_is_not_an_error() {
+        let port = milena_test_support::standalone::free_ports(1);
+        let _other = TcpListener::bind((Ipv6Addr::LOCALHOST, port)).await;
+        let listener = Listener::bind((Ipv4Addr::LOCALHOST, port).into(), "").await.unwrap();
+        let _client = TcpStream::connect(listener.address()).await.unwrap();
+        listener.accept().await.unwrap();
     }
 
     #[tokio::test]

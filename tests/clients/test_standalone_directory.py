@@ -228,3 +228,49 @@ def test_edits_that_can_delete_records_need_a_confirmation(start_broker, admin_o
     assert admin_of(broker).call("describe_config", topic="t")["cleanup.policy"][0] == "delete"
     broker.wait_for_output("without a checksum: cleanup.policy changes")
     assert count(broker) == 3
+
+
+def assert_cannot_be_confirmed(broker, path, cause):
+    assert_refused(broker, cause)
+    assert "remove its first line" not in broker.output()
+    path.write_text(re.sub("#crc32c.*\n", "", path.read_text()))
+    assert_refused(broker, cause)
+
+
+@pytest.mark.parametrize("has_copies", [True, False])
+def test_invalid_edits_cannot_be_confirmed(start_broker, has_copies):
+    broker = start_broker(arguments=["--brokers", "2"], config={"log.retention.hours": -1})
+    fill(broker, **{"retention.ms": -1})
+    cli(broker, "configs", "set", "brokers", "log.retention.ms=-1")
+    broker.stop()
+    for file, old, new, cause in [
+        ("kafkatopics/t.yaml", "'-1'", "365d", "retention.ms"),
+        ("kafkatopics/t.yaml", "  config:", "  configs:", "no such field"),
+        ("kafkatopics/t.yaml", "  uid: .*\n", "", "must be a UUID"),
+        ("settings/brokers.yaml", "'-1'", "365d", "log.retention.ms"),
+        ("kafkaclusters/milena.yaml", '"-1"', '"365d"', "startup-config is invalid"),
+    ]:
+        if not has_copies:
+            shutil.rmtree(broker.data_dir / OBJECTS / ".saved", ignore_errors=True)
+        intact = (broker.data_dir / OBJECTS / file).read_text()
+        path = edit(broker, file, old, new)
+        assert_cannot_be_confirmed(broker, path, cause)
+        path.write_text(intact)
+    for path in broker.data_dir.rglob("*.yaml"):
+        path.write_text(re.sub("#crc32c.*\n", "", path.read_text()))
+    broker.start()
+    assert count(broker) == 3
+
+
+def test_copied_topic_file_needs_its_own_name_and_id(own_broker):
+    fill(own_broker)
+    own_broker.stop()
+    copy = own_broker.data_dir / OBJECTS / "kafkatopics/u.yaml"
+    text = copy.with_name("t.yaml").read_text()
+    with_new_id = re.sub(r"uid: \w+", "uid: 00000000", text)
+    for content, cause in [(text.replace("name: t", "name: u"), "metadata.uid"), (with_new_id, "metadata.name")]:
+        copy.write_text(content)
+        assert_cannot_be_confirmed(own_broker, copy, rf"u\.yaml .* same {cause} .*t\.yaml")
+    edit(own_broker, "kafkatopics/u.yaml", "name: t", "name: u")
+    own_broker.start()
+    assert (count(own_broker), cli(own_broker, "consume", "u")) == (3, "")

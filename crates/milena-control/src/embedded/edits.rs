@@ -2,11 +2,13 @@
 //!
 //! A checksum cannot tell an edit from damage, so the file is compared with the version that Milena saved. A
 //! change is accepted if it is valid, cannot delete records, and does not look like damage (safety rule 25).
+//! An invalid file cannot be confirmed, because brokers would replace its invalid configs with the defaults.
 
 use std::path::Path;
 
 use milena_crds::{
     GROUP, KafkaCluster, KafkaTopic, KafkaUser,
+    names::TOPIC_ID,
     settings::{self, Config, retention},
     user::SharedQuotas,
 };
@@ -14,9 +16,8 @@ use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
 
 use super::{
-    checksum::END,
     manifest,
-    startup_config::{broker_config, remembered_config},
+    startup_config::{STARTUP_CONFIG, broker_config, remembered_config},
     yaml,
 };
 use crate::cluster::Settings;
@@ -26,36 +27,62 @@ pub trait Editable: Serialize + DeserializeOwned {
     /// Returns why the change from `saved` needs a confirmation. `inherited` has the broker configs that apply
     /// unless this object overrides them.
     fn check_edit(&self, saved: &Self, inherited: &Settings) -> Result<(), String>;
+
+    /// Checks what the validation of manifests does not cover.
+    fn validate(&self) -> Result<(), String> {
+        Ok(())
+    }
+
+    /// Describes the names and IDs that no other object of this kind may have. By default, a kind has only
+    /// one object.
+    fn identifiers(&self) -> Vec<String> {
+        vec!["purpose".to_owned()]
+    }
 }
 
-/// Returns the text to store for an accepted edit, or why the edit needs a confirmation.
-pub fn review<T: Editable>(saved: &str, edited: &str, inherited: &Settings) -> Result<String, String> {
+/// Parses and validates an edited file. `saved` is its previous version, if there is one.
+pub fn parse<T: Editable>(saved: Option<&str>, edited: &str) -> Result<T, String> {
+    let mut value: Value = yaml::read(edited)?;
+    if let Some(saved) = saved {
+        restore_empty_collections(&yaml::read(saved)?, &mut value);
+    }
+    if value.get("spec").is_some() {
+        manifest::parse(Path::new(""), &yaml::write(&value)?)
+            .map_err(|error| error.field + &error.message)?;
+    }
+    let object: T = yaml::object(&value)?;
+    // Other releases write other fields to the status.
+    if let Some(fields) = value.as_object_mut() {
+        fields.remove("status");
+    }
+    let kept = serde_json::to_value(&object).map_err(|error| error.to_string())?;
+    if let Some(field) = yaml::unknown::<T>(&value, &kept, "") {
+        return Err(format!("there is no field {}", field.join(".")));
+    }
+    object.validate().map(|()| object)
+}
+
+/// Returns the object that a valid edit results in, or why the edit needs a confirmation.
+pub fn review<T: Editable>(saved: &str, edited: &str, inherited: &Settings) -> Result<T, String> {
     if saved.starts_with(edited) {
         return Err("its end is missing".to_owned());
     }
     let (old, mut new): (Value, Value) = (yaml::read(saved)?, yaml::read(edited)?);
     restore_empty_collections(&old, &mut new);
-    if old.get("kind").is_some() {
-        check_identity(&old, &new)?;
-        manifest::parse(Path::new(""), &yaml::write(&new)?).map_err(|error| error.field + &error.message)?;
-    }
+    check_identity(&old, &new)?;
     // As in Kubernetes, an edit does not change the status.
     if let Some(fields) = new.as_object_mut() {
         fields.remove("status");
         fields.extend(old.get("status").map(|status| ("status".to_owned(), status.clone())));
     }
     let object: T = yaml::object(&new)?;
-    let kept = serde_json::to_value(&object).map_err(|error| error.to_string())?;
-    if let Some(field) = yaml::unknown::<T>(&new, &kept, "") {
-        return Err(format!("there is no field {}", field.join(".")));
-    }
     object.check_edit(&yaml::object(&old)?, inherited)?;
     // Ordinary edits of a number, such as from 2 partitions to 3, also change a single bit.
     match flipped_byte(saved, edited) {
         Some(bytes) if !bytes.iter().all(u8::is_ascii_digit) => {
             Err("a single bit differs, which suggests disk damage".to_owned())
         }
-        _ => Ok(yaml::write(&kept)? + END),
+        _ => Ok(object),
     }
 }
 
@@ -96,6 +123,19 @@ fn check_identity(old: &Value, new: &Value) -> Result<(), String> {
 }
 
 impl Editable for KafkaTopic {
+    fn validate(&self) -> Result<(), String> {
+        self.own_id().ok_or("metadata.uid must be a UUID, such as `uuidgen` prints")?;
+        self.topic_id().ok_or_else(|| format!("the annotation {TOPIC_ID} must be a topic ID"))?;
+        Ok(())
+    }
+
+    fn identifiers(&self) -> Vec<String> {
+        let name = self.metadata.name.iter().map(|name| format!("metadata.name ({name})"));
+        let uid = self.own_id().map(|uid| format!("metadata.uid ({uid})"));
+        let id = self.topic_id().map(|id| format!("topic ID ({id})"));
+        name.chain(uid).chain(id).chain([format!("topic name ({})", self.topic_name())]).collect()
+    }
+
     fn check_edit(&self, saved: &Self, inherited: &Settings) -> Result<(), String> {
         let (old, new) = (&saved.spec, &self.spec);
         if new.partitions < old.partitions {
@@ -116,6 +156,17 @@ impl Editable for KafkaTopic {
 }
 
 impl Editable for KafkaCluster {
+    fn validate(&self) -> Result<(), String> {
+        let Some(text) = self.metadata.annotations.as_ref().and_then(|all| all.get(STARTUP_CONFIG)) else {
+            return Ok(());
+        };
+        let invalid = |error: String| format!("the annotation {STARTUP_CONFIG} is invalid: {error}");
+        let mut config: Config = serde_json::from_str(text).map_err(|error| invalid(error.to_string()))?;
+        // The other keys have a list with one value per broker.
+        config.retain(|name, _| name.starts_with("log."));
+        settings::check_broker_config(&config).map_err(|error| invalid(error.to_string()))
+    }
+
     fn check_edit(&self, saved: &Self, inherited: &Settings) -> Result<(), String> {
         check_access([saved, self].map(|cluster| &cluster.spec.authorization))?;
         // `log.retention.ms` here would override `--config log.retention.hours`.
@@ -125,10 +176,17 @@ impl Editable for KafkaCluster {
 }
 
 impl Editable for Settings {
-    fn check_edit(&self, saved: &Self, inherited: &Settings) -> Result<(), String> {
-        for (name, value) in self.own.values().chain([&self.all]).flatten() {
-            settings::check_broker(name, value.as_str()).map_err(|error| error.to_string())?;
+    fn validate(&self) -> Result<(), String> {
+        for config in self.own.values().chain([&self.all]) {
+            settings::check_broker_config(config).map_err(|error| error.to_string())?;
         }
+        for (name, value) in self.groups.values().flatten() {
+            settings::check_group(name, value.as_str()).map_err(|error| error.to_string())?;
+        }
+        Ok(())
+    }
+
+    fn check_edit(&self, saved: &Self, inherited: &Settings) -> Result<(), String> {
         let brokers = [self, saved, inherited].into_iter().flat_map(|settings| settings.own.keys());
         brokers.map(Some).chain([None]).try_for_each(|broker| {
             let [old, new] = [saved, self].map(|settings| broker_config(&[inherited, settings], broker));
@@ -138,6 +196,10 @@ impl Editable for Settings {
 }
 
 impl Editable for KafkaUser {
+    fn identifiers(&self) -> Vec<String> {
+        self.metadata.name.iter().map(|name| format!("metadata.name ({name})")).collect()
+    }
+
     fn check_edit(&self, saved: &Self, _inherited: &Settings) -> Result<(), String> {
         check_access([saved, self].map(|user| (&user.spec.user_name, &user.spec.authorization)))
     }

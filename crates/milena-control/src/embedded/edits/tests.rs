@@ -122,3 +122,13 @@ fn outdated_copy_approves_no_edit() {
     assert!(stored.load::<KafkaTopic>(text.replace("'-1'", "999000000")).is_err());
     stored.load::<KafkaTopic>(text.replace("  ", "    ").replace('\n', " \r\n")).unwrap();
 }
+
+#[test]
+fn deletion_of_the_only_config_can_be_confirmed() {
+    let spec = json!({"cluster": "milena", "partitions": 1, "config": {"retention.ms": "-1"}});
+    let stored = Stored::new::<KafkaTopic>("KafkaTopic", &spec);
+    let edited = stored.text.replace("    retention.ms: '-1'\n", "");
+    assert!(stored.load::<KafkaTopic>(&edited).unwrap_err().contains("remove its first line"));
+    let topic: KafkaTopic = stored.load(edited.split_once('\n').unwrap().1).unwrap();
+    assert!(topic.spec.config.is_empty());
+}

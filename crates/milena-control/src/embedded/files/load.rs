@@ -1,6 +1,7 @@
 //! Reads the objects' files, which editors, file managers and users may have touched.
 
 use std::{
+    collections::HashMap,
     ffi::OsStr,
     fs, io,
     path::{Path, PathBuf},
@@ -10,7 +11,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tracing::{info, warn};
 
-use super::{FileError, MAX_OBJECT_BYTES, ObjectFiles, Readers, failed};
+use super::{FileError, MAX_OBJECT_BYTES, ObjectFiles, failed};
 use crate::{
     cluster::Settings,
     embedded::{
@@ -20,8 +21,52 @@ use crate::{
     },
 };
 
-/// Takes the saved and the edited text, and returns the text to store or why the edit needs a confirmation.
-type Review<'a> = &'a dyn Fn(&str, &str) -> Result<String, String>;
+const CONFIRM: &str = "If the change is intended, remove its first line (#crc32c) and start again";
+const NO_PREVIOUS_VERSION: &str = "there is no previous version to compare it with";
+
+/// An object's file.
+struct ObjectFile {
+    path: PathBuf,
+    name: String,
+    text: ObjectText,
+    /// Whether the checksum shows that at most the formatting has changed since Milena wrote the file.
+    is_verified: bool,
+    /// The path and the body of the copy that Milena saved.
+    saved: Option<(PathBuf, ObjectText)>,
+}
+
+impl ObjectFile {
+    fn saved_body(&self) -> Option<&str> {
+        self.saved.as_ref().map(|(_, saved)| saved.body.as_str())
+    }
+
+    fn has_wrong_checksum(&self) -> bool {
+        self.text.checksum.is_some() && !self.is_verified
+    }
+
+    fn refuse(&self, mut reason: String) -> FileError {
+        if self.has_wrong_checksum() {
+            reason = format!("its checksum is wrong, and {reason}");
+        }
+        if let Some((path, _)) = &self.saved {
+            reason = format!("{reason}. The previous version is in {}", path.display());
+        }
+        FileError::Content { path: self.path.clone(), reason }
+    }
+
+    fn parse<T: Editable>(&self) -> Result<T, FileError> {
+        match self.is_verified {
+            true => yaml::read(&self.text.body),
+            false => edits::parse(self.saved_body(), &self.text.body),
+        }
+        .map_err(|reason| self.refuse(reason))
+    }
+
+    /// Returns the edited object, or why the edit needs a confirmation.
+    fn review<T: Editable>(&self, inherited: &Settings) -> Result<T, String> {
+        edits::review(self.saved_body().ok_or(NO_PREVIOUS_VERSION)?, &self.text.body, inherited)
+    }
+}
 
 impl ObjectFiles {
     /// Loads all objects of a kind.
@@ -29,87 +74,110 @@ impl ObjectFiles {
     /// # Errors
     /// A file cannot be read, or its content has changed.
     pub fn load<T: DeserializeOwned>(&self, kind: &str) -> Result<Vec<T>, FileError> {
-        self.load_with(kind, None)
+        let load = |file: &ObjectFile| {
+            let object = yaml::read(&file.text.body).map_err(|reason| file.refuse(reason))?;
+            match file.has_wrong_checksum() {
+                true => Err(file.refuse(format!("{NO_PREVIOUS_VERSION}. {CONFIRM}"))),
+                false => Ok(object),
+            }
+        };
+        self.read_all(kind)?.iter().map(load).collect()
     }
 
-    /// Loads all objects of a kind, and accepts harmless edits.
+    /// Loads all objects of a kind, and accepts edits that are harmless or confirmed.
     pub(in crate::embedded) fn load_editable<T: Editable>(
         &self,
         kind: &str,
         inherited: &Settings,
     ) -> Result<Vec<T>, FileError> {
-        self.load_with(kind, Some(&|saved: &str, edited: &str| edits::review::<T>(saved, edited, inherited)))
+        // Check all files before suggesting a confirmation, and before a new checksum makes a file trusted.
+        let files = self.read_all(kind)?;
+        let objects = files.iter().map(ObjectFile::parse).collect::<Result<Vec<T>, _>>()?;
+        check_distinct(&files, &objects)?;
+        files.iter().zip(objects).map(|(file, object)| self.accept(kind, file, object, inherited)).collect()
     }
 
-    fn load_with<T: DeserializeOwned>(
+    /// Returns the object that takes effect, and saves it for the comparison with the next edit.
+    fn accept<T: Editable>(
         &self,
         kind: &str,
-        review: Option<Review<'_>>,
-    ) -> Result<Vec<T>, FileError> {
-        let mut objects = Vec::new();
+        file: &ObjectFile,
+        mut object: T,
+        inherited: &Settings,
+    ) -> Result<T, FileError> {
+        let is_saved = file.saved_body() == Some(&file.text.body);
+        if file.text.is_intact() {
+            if !is_saved {
+                self.save_copy(kind, &file.name, &file.text.body);
+            }
+            return Ok(object);
+        }
+        if file.has_wrong_checksum() {
+            object = file.review(inherited).map_err(|reason| file.refuse(format!("{reason}. {CONFIRM}")))?;
+        } else if file.text.checksum.is_none() {
+            if file.saved.is_none() {
+                return Ok(object);
+            }
+            // Some tools drop comments, so the user may not have meant to confirm anything.
+            if !is_saved && let Err(reason) = file.review::<T>(inherited) {
+                warn!(path = %file.path.display(), "accepted a file without a checksum: {reason}");
+            }
+        }
+        self.put_editable(kind, &file.name, &object)?;
+        info!(path = %file.path.display(), "accepted an edited file");
+        Ok(object)
+    }
+
+    fn read_all(&self, kind: &str) -> Result<Vec<ObjectFile>, FileError> {
+        let mut files = Vec::new();
         for path in list(&self.root.join(kind))? {
-            let name = path.file_stem().and_then(OsStr::to_str).unwrap_or_default();
+            let name = path.file_stem().and_then(OsStr::to_str).unwrap_or_default().to_owned();
             let text = read(&path)?;
-            if let Some(original) = original_of_copy(&path, kind, name, &text) {
+            let is_verified =
+                text.checksum.is_some() && (text.is_intact() || text.undo_formatting().is_some());
+            if let Some(original) = original_of_copy(&path, kind, &name, &text, is_verified) {
                 warn!(path = %path.display(), original = %original.display(), "ignoring a copy of another file");
                 continue;
             }
-            let invalid = |reason| FileError::Content { path: path.clone(), reason };
-            let saved_path = self.saved_path(kind, name);
-            let saved = review.and_then(|_| read(&saved_path).ok()).filter(ObjectText::is_intact);
-            let body = accepted_body(&text, saved.as_ref().zip(review), &saved_path).map_err(invalid)?;
-            objects.push(yaml::read(&body).map_err(invalid)?);
-            if review.is_none() {
-                continue;
-            }
-            // The next edit must be compared with the content that takes effect now.
-            let is_saved = saved.as_ref().is_some_and(|saved| saved.body == body);
-            if text.is_intact() {
-                if !is_saved {
-                    self.save_copy(kind, name, &body);
-                }
-            } else if text.checksum.is_some() || saved.is_some() {
-                self.write(kind, &[(name, &body)], Readers::All, |body| Ok(body.clone()))?;
-                self.save_copy(kind, name, &body);
-                // Some tools drop comments, so the user may not have meant to confirm anything.
-                let unreviewed = saved.zip(review).filter(|_| text.checksum.is_none() && !is_saved);
-                match unreviewed.and_then(|(saved, review)| review(&saved.body, &body).err()) {
-                    Some(reason) => {
-                        warn!(path = %path.display(), "accepted a file without a checksum: {reason}")
-                    }
-                    None => info!(path = %path.display(), "accepted an edited file"),
-                }
-            }
+            let saved_path = self.saved_path(kind, &name);
+            let saved = read(&saved_path).ok().filter(ObjectText::is_intact);
+            // The copy is outdated if an earlier release has written the file since.
+            let saved = saved.filter(|saved| text.checksum.is_none() || saved.checksum == text.checksum);
+            files.push(ObjectFile {
+                path,
+                name,
+                text,
+                is_verified,
+                saved: saved.map(|saved| (saved_path, saved)),
+            });
         }
-        Ok(objects)
+        Ok(files)
     }
 }
 
-/// Returns the text that takes effect, or why the file is refused. A file without a checksum is trusted.
-fn accepted_body(
-    text: &ObjectText,
-    saved: Option<(&ObjectText, Review<'_>)>,
-    saved_path: &Path,
-) -> Result<String, String> {
-    if text.checksum.is_none() || text.is_intact() {
-        return Ok(text.body.clone());
+/// Refuses a new or edited file that takes a name or an ID of another file, and with it that file's data.
+fn check_distinct<T: Editable>(files: &[ObjectFile], objects: &[T]) -> Result<(), FileError> {
+    let (mut owners, mut claims) = (HashMap::new(), Vec::new());
+    for (file, object) in files.iter().zip(objects) {
+        let saved = file.saved_body().filter(|_| !file.is_verified);
+        let former = saved.and_then(|body| yaml::read::<T>(body).ok()).map(|saved| saved.identifiers());
+        for id in object.identifiers() {
+            if file.is_verified || former.as_ref().is_some_and(|former| former.contains(&id)) {
+                owners.insert(id, file);
+            } else {
+                claims.push((id, file));
+            }
+        }
     }
-    if let Some(original) = text.undo_formatting() {
-        return Ok(original);
+    for (id, file) in claims {
+        if let Some(owner) = owners.insert(id.clone(), file) {
+            let owner = owner.path.display();
+            return Err(file.refuse(format!(
+                "it has the same {id} as {owner}. Remove the copy, and create new resources with --apply"
+            )));
+        }
     }
-    let confirm = "If the change is intended, remove its first line (#crc32c) and start again";
-    // The copy is outdated if an earlier release has written the file since.
-    match saved.filter(|(saved, _)| saved.checksum == text.checksum) {
-        Some((saved, review)) => review(&saved.body, &text.body).map_err(|reason| {
-            format!(
-                "its checksum is wrong, and {reason}. {confirm}. The previous version is in {}",
-                saved_path.display()
-            )
-        }),
-        None => Err(format!(
-            "its checksum is wrong, and there is no previous version to compare it with. {confirm}"
-        )),
-    }
+    Ok(())
 }
 
 /// Lists the objects' files. Skips hidden files, such as `._NAME` of macOS and `.#NAME` of Emacs.
@@ -130,14 +198,18 @@ pub(super) fn list(folder: &Path) -> Result<Vec<PathBuf>, FileError> {
 
 /// Returns the file that Milena writes this object to, if that is another file and it exists. A leftover such as
 /// `orders copy.yaml` must not replace the current object.
-fn original_of_copy(path: &Path, kind: &str, name: &str, text: &ObjectText) -> Option<PathBuf> {
+fn original_of_copy(
+    path: &Path,
+    kind: &str,
+    name: &str,
+    text: &ObjectText,
+    is_verified: bool,
+) -> Option<PathBuf> {
     let body = &text.body;
     // Avoid parsing every file twice.
     if body.contains(&format!("\n  name: {name}\n")) || body.contains(&format!("\"name\": \"{name}\"")) {
         return None;
     }
-    // Damage can turn a name into that of another object.
-    let is_verified = text.is_intact() || text.undo_formatting().is_some();
     let object: Value = yaml::read(body).ok()?;
     let own = match ["/metadata/name", "/name", "/broker"].into_iter().find_map(|field| object.pointer(field))
     {
@@ -147,6 +219,7 @@ fn original_of_copy(path: &Path, kind: &str, name: &str, text: &ObjectText) -> O
         None => "all".to_owned(),
     };
     let original = path.with_file_name(format!("{own}.yaml"));
+    // Damage can turn a name into that of another object.
     let is_copy = is_verified || (text.checksum.is_none() && name.contains(&own));
     (is_copy && !own.eq_ignore_ascii_case(name) && original.exists()).then_some(original)
 }

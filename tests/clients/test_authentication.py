@@ -5,6 +5,7 @@ import re
 import pytest
 
 from harness import clients, tools, wait
+from harness.cli import milena
 from harness.driver import ClientError
 from harness.records import contents, numbered
 from harness.secured import WAYS, Elsewhere, Secured
@@ -123,6 +124,13 @@ def test_issuer_key_rotation(secured, open_client, name):
     secured.token.write_text(secured.tokens.token())
     user = open_client(clients.BY_NAME["franz-go 1.22.3"], secured.login("oauth"))
     user.produce(secured.address("oauth"), name, numbered(1))
+
+
+def test_token_file_can_have_a_byte_order_mark(secured, tmp_path):
+    token = tmp_path / "token"
+    token.write_text(secured.tokens.token(), encoding="utf-8-sig")
+    options = [f"-X{key}={value}" for key, value in secured.login("oauth", token=str(token)).java().items()]
+    milena("-b", secured.address("oauth"), *options, "topics")
 
 
 def test_scram_credentials_from_kafka_configs(secured, open_client, name):

@@ -49,7 +49,7 @@ class Aws(Proxy):
 
 @pytest.fixture
 def aws(tmp_path):
-    (tmp_path / "token").write_text("from-file\n")
+    (tmp_path / "token").write_text("from-file\n", encoding="utf-8-sig")
     with contextlib.closing(Aws(tmp_path)) as aws:
         yield aws
 
@@ -97,10 +97,11 @@ def test_node_role_is_used_only_without_other_configuration(aws, expect_identity
     expect_identity("node")
 
 
-def test_credentials_file(expect_identity, tmp_path):
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-16"])
+def test_credentials_file(expect_identity, tmp_path, encoding):
     (tmp_path / ".aws").mkdir()
     lines = [f"{name.lower()} = {value}" for name, value in credentials("profile").items()]
-    (tmp_path / ".aws/credentials").write_text("\n".join(["[default]", *lines]))
+    (tmp_path / ".aws/credentials").write_text("\n".join(["[default]", *lines]), encoding=encoding)
     expect_identity("profile")
 
 

@@ -366,7 +366,7 @@ def test_a_manifest_that_cannot_be_written_is_reported_while_other_writes_succee
 
 
 def test_a_secret_is_replaced_while_the_broker_runs(tiered, admin_of, tmp_path):
-    (tmp_path / "AWS_ACCESS_KEY_ID").write_text(Minio.credentials["AWS_ACCESS_KEY_ID"] + "\n")
+    (tmp_path / "AWS_ACCESS_KEY_ID").write_text(Minio.credentials["AWS_ACCESS_KEY_ID"] + "\n", encoding="utf-8-sig")
     (tmp_path / "AWS_SECRET_ACCESS_KEY").write_text("withdrawn")
     broker = tiered("", "--object-storage-credentials", str(tmp_path), credentials={})
     admin = admin_of(broker)

@@ -16,6 +16,12 @@ pub use msk_iam::MskIam;
 use scram::Scram;
 pub use scram::salted;
 
+/// Reads a file that contains an OAuth token.
+pub(crate) fn read_token(path: &str) -> Result<String, String> {
+    let bytes = fs::read(path).map_err(|error| format!("the token in {path} cannot be read: {error}"))?;
+    Ok(milena_properties::decode(&bytes))
+}
+
 /// The state of one SASL exchange.
 pub enum SaslExchange {
     /// A mechanism with a single client message: PLAIN or OAUTHBEARER.
@@ -49,10 +55,7 @@ impl SaslExchange {
             Sasl::Issuer(issuer) => bearer(&request_token(issuer).await?, &issuer.extensions),
             #[cfg(feature = "clouds")]
             Sasl::MskIam(iam) => bearer(&iam.token().await?, &[]),
-            Sasl::TokenFile(path) => match fs::read_to_string(path) {
-                Ok(token) => bearer(&token, &[]),
-                Err(error) => return Err(format!("the token in {path} cannot be read: {error}")),
-            },
+            Sasl::TokenFile(path) => bearer(&read_token(path)?, &[]),
         })
     }
 

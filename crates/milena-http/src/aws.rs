@@ -117,7 +117,9 @@ impl CredentialChain {
     }
 
     async fn refresh(&self) -> Result<Arc<AwsCredential>, CredentialError> {
-        let source = Source::select(&self.variables, &self.region, |path| fs::read_to_string(path).ok());
+        let source = Source::select(&self.variables, &self.region, |path| {
+            fs::read(path).ok().map(|bytes| milena_properties::decode(&bytes))
+        });
         let (credential, expiration) =
             fetch::with_retries(&self.http, &source.map_err(CredentialError::permanent)?).await?;
         let (credential, now) = (Arc::new(credential), Timestamp::now().as_second());

@@ -147,11 +147,12 @@ pub fn effective_user(access: &Access) -> AuthInfo {
 
 /// Adjusts the credentials in the cases that kube handles differently from kubectl.
 fn prepare_credentials(user: &mut AuthInfo) -> Result<(), Error> {
-    // kube does not trim the contents of a token file. If they have surrounding whitespace, give kube the
-    // trimmed token directly. The file is then read again only when the API server rejects the token.
+    // kube neither decodes nor trims the contents of a token file. If they need that, give kube the token
+    // directly. The file is then read again only when the API server rejects the token.
     if let Some(path) = &user.token_file {
-        let token = fs::read_to_string(path).map_err(|error| Error::File { path: path.into(), error })?;
-        user.token = (token.trim() != token).then(|| token.into());
+        let bytes = fs::read(path).map_err(|error| Error::File { path: path.into(), error })?;
+        let token = milena_properties::decode(&bytes);
+        user.token = (token.trim().as_bytes() != bytes).then(|| token.into());
     }
     if let Some(token) = &mut user.token {
         *token = token.expose_secret().trim().into();

@@ -13,6 +13,7 @@ pub mod tls;
 
 use std::{collections::BTreeMap, net::IpAddr, path::Path};
 
+use milena_admin::Properties;
 use milena_crds::settings::{Effect, broker_setting};
 
 use crate::{
@@ -53,7 +54,7 @@ pub struct FileSystem<'a> {
 
 impl FileSystem<'_> {
     fn text(&self, path: &str) -> Result<String, String> {
-        Ok(String::from_utf8_lossy(&(self.read)(path)?).into_owned())
+        Ok(Properties::decode(&(self.read)(path)?))
     }
 
     fn has_data(&self, dir: &str) -> bool {

@@ -188,7 +188,7 @@ fn add_login_of_jaas_file(properties: &mut Properties) -> CliResult {
     };
     let unreadable = |why: &dyn std::fmt::Display| format!("{file} cannot be read: {why}");
     let text = std::fs::read(file).map_err(|error| unreadable(&error))?;
-    let login = jaas::client_login(&String::from_utf8_lossy(&text)).map_err(|why| unreadable(&why))?;
+    let login = jaas::client_login(&Properties::decode(&text)).map_err(|why| unreadable(&why))?;
     let (name, password) =
         login.ok_or_else(|| format!("{file} has no KafkaClient with username and password"))?;
     properties.set("sasl.username", name);

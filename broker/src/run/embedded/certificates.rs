@@ -119,9 +119,7 @@ fn read(path: &Path) -> Result<String, String> {
     if fs::metadata(path).map_err(|error| failed(&error))?.len() > MAX_BYTES {
         return Err(failed(&"it is too large for a certificate or a key"));
     }
-    let text = fs::read_to_string(path).map_err(|error| failed(&error))?;
-    // Strip the byte order mark that Windows editors add, because the PEM header must start a line.
-    Ok(text.strip_prefix('\u{feff}').map_or_else(|| text.clone(), str::to_owned))
+    Ok(milena_properties::decode(&fs::read(path).map_err(|error| failed(&error))?))
 }
 
 #[cfg(test)]

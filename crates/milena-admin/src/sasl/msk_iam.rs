@@ -61,7 +61,7 @@ fn region_of(servers: &str) -> Option<&str> {
 }
 
 fn credential_chain(region: &str) -> Result<CredentialChain, BoxError> {
-    let ca = variable("AWS_CA_BUNDLE").map(fs::read_to_string).transpose()?;
+    let ca = variable("AWS_CA_BUNDLE").map(fs::read).transpose()?.map(|pem| Properties::decode(&pem));
     let http = ClientConfig {
         ca_pem: ca.as_deref(),
         https_only: false,

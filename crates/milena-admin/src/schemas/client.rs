@@ -2,7 +2,7 @@
 
 use std::{
     fmt::Write as _,
-    fs, io,
+    io,
     sync::{
         Arc, Mutex, PoisonError,
         atomic::{AtomicBool, AtomicUsize, Ordering},
@@ -24,7 +24,7 @@ use tokio::time::{sleep, timeout};
 use crate::{
     Config, Dial, Error, Result, Sasl, Tcp,
     config::{RegistryConfig, RegistryUrl},
-    sasl::request_token,
+    sasl::{read_token, request_token},
     tls::TlsClient,
 };
 
@@ -243,8 +243,7 @@ async fn authorization(login: &Sasl) -> std::result::Result<String, String> {
             return Ok(format!("Basic {}", BASE64_STANDARD.encode(format!("{username}:{password}"))));
         }
         Sasl::Token(token) => token.clone(),
-        Sasl::TokenFile(path) => fs::read_to_string(path)
-            .map_err(|error| format!("the token in {path} cannot be read: {error}"))?,
+        Sasl::TokenFile(path) => read_token(path)?,
         Sasl::Issuer(issuer) => request_token(issuer).await?,
         #[cfg(feature = "clouds")]
         Sasl::MskIam(_) => return Err("a schema registry does not accept MSK IAM tokens".to_owned()),

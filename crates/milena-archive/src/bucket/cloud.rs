@@ -178,16 +178,16 @@ fn read_variables(location: &Location, options: &Options) -> Result<Variables, S
             let entry = entry.map_err(|error| failed(folder, error))?;
             let path = entry.path();
             if path.is_file() {
-                let value = fs::read_to_string(&path).map_err(|error| failed(&path, error))?;
+                let value =
+                    milena_properties::decode(&fs::read(&path).map_err(|error| failed(&path, error))?);
                 all.insert(entry.file_name().to_string_lossy().to_ascii_lowercase(), value.trim().to_owned());
             }
         }
     }
     let bundle = all.get("aws_ca_bundle").filter(|path| !path.is_empty() && !all.contains_key(CA_FILE));
     if let Some(path) = bundle.filter(|_| location.scheme() == Scheme::S3) {
-        let pem = fs::read_to_string(path)
-            .map_err(|error| format!("cannot read AWS_CA_BUNDLE, {path}: {error}"))?;
-        all.insert(CA_FILE.to_owned(), pem);
+        let pem = fs::read(path).map_err(|error| format!("cannot read AWS_CA_BUNDLE, {path}: {error}"))?;
+        all.insert(CA_FILE.to_owned(), milena_properties::decode(&pem));
     }
     Ok(all)
 }

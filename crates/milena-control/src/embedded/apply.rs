@@ -13,7 +13,7 @@ use milena_crds::{
     user::{SecretKey, UserAuthenticationType},
 };
 
-use super::{files::FileError, manifest::Manifest, store::Store};
+use super::{files::FileError, manifest::Manifest, store::Store, text};
 use crate::{
     ConfigChanges,
     cluster::Entity,
@@ -290,7 +290,7 @@ fn password(manifests: &[Manifest], user: &KafkaUser) -> Result<Option<String>, 
     let value = data.and_then(|data| data.get(key));
     let value = value
         .ok_or_else(|| format!("there is no Secret {name} with the key {key} among the applied files"))?;
-    let password = String::from_utf8(value.0.clone()).ok();
+    let password = text::decode(value.0.clone()).ok();
     // Trim the trailing newline that editors add, as the operator does in Kubernetes.
     let password = password.map(|password| password.trim_end_matches(['\r', '\n']).to_owned());
     password

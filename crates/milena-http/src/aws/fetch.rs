@@ -139,9 +139,8 @@ async fn fetch(http: &CloudClient, source: &Source) -> Result<Credentials> {
 }
 
 fn read_token(path: &str) -> Result<String> {
-    let token =
-        fs::read_to_string(path).map_err(|error| CredentialError::permanent(format!("{path}: {error}")))?;
-    Ok(token.trim().to_owned())
+    let token = fs::read(path).map_err(|error| CredentialError::permanent(format!("{path}: {error}")))?;
+    Ok(milena_properties::decode(&token).trim().to_owned())
 }
 
 async fn send(http: &CloudClient, request: Builder, body: String) -> Result<Response> {

@@ -179,12 +179,12 @@ async fn requests_go_below_the_servers_path_with_token_and_agent() {
 #[tokio::test]
 async fn rejected_token_file_is_read_again() {
     let server = Server::start(&Authority::new(), "127.0.0.1", None).await;
-    for newline in ["", "\n"] {
+    for (mark, newline) in [("", ""), ("", "\n"), ("\u{feff}", "")] {
         let token = tempfile::NamedTempFile::new().unwrap();
-        fs::write(&token, format!("stale{newline}")).unwrap();
+        fs::write(&token, format!("{mark}stale{newline}")).unwrap();
         let client =
             connect(&Access { token: Token::File(token.path().to_owned()), ..server.access.clone() });
-        fs::write(&token, format!("fresh{newline}")).unwrap();
+        fs::write(&token, format!("{mark}fresh{newline}")).unwrap();
         assert_eq!(get_body(&client, "/later").await.unwrap(), "/below/later Bearer fresh, test/1");
     }
 }

@@ -72,6 +72,8 @@ def test_terminal_is_asked_and_script_is_warned(cli):
         cli.create(topic, FOREVER)
     declined = cli.in_terminal(change.format("asked") + " -p 2", "\n")
     assert "to 6 minutes, which deletes about 100 of 100 records" in declined.stderr
+    unanswered = cli.in_terminal(change.format("asked"), "\x04")
+    assert (declined.returncode, unanswered.returncode) == (1, 1) and "--yes" in unanswered.stderr
     assert "retention.ms=-1" in cli.run("configs topic/asked retention.ms").stdout
     assert len(json.loads(cli.run("topics asked -o json").stdout)[0]["partitions"]) == 1
     for topic, done in [
@@ -91,7 +93,7 @@ def test_prompt_is_visible_if_output_is_redirected(cli):
         user.write(b"n\n")
         subprocess.run(
             ["milena", *cli.options, "topics", "alter", "t", "--set", "retention.ms=1d"],
-            executable=BINARY, stdin=stdin, capture_output=True, timeout=wait.PATIENCE, check=True,
+            executable=BINARY, stdin=stdin, capture_output=True, timeout=wait.PATIENCE, check=False,
             start_new_session=True, preexec_fn=lambda: fcntl.ioctl(0, termios.TIOCSCTTY, 0),
         )
         stdin.write(b"\n")

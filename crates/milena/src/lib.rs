@@ -42,10 +42,12 @@ pub(crate) enum CommandError {
         /// A hint about what to do next.
         advice: Option<String>,
     },
-    /// Standard output was closed (`milena … | head`), or the user declined a prompt. The exit code is 0.
+    /// Standard output was closed (`milena … | head`), or a signal stopped a consumer. The exit code is 0.
     QuietExit,
     /// A check failed, and its findings are already printed. The exit code is 1.
     CheckFailed,
+    /// A prompt was declined or not answered. The exit code is 1.
+    Declined,
 }
 
 pub(crate) type CommandResult = Result<(), CommandError>;
@@ -125,6 +127,11 @@ pub fn run_with(words: Vec<OsString>) -> ExitCode {
         Ok(()) | Err(CommandError::QuietExit) => ExitCode::SUCCESS,
         Err(CommandError::CheckFailed) => {
             let _ = out.flush();
+            ExitCode::FAILURE
+        }
+        Err(CommandError::Declined) => {
+            let _ = out.flush();
+            eprintln!("Nothing was changed.");
             ExitCode::FAILURE
         }
         Err(CommandError::Failed { error, advice }) => {

@@ -84,7 +84,7 @@ async fn list(cluster: &Cluster, out: &mut Out) -> CommandResult {
 /// Reads a password from standard input, with echo disabled on a terminal.
 async fn password(name: &str) -> Result<String, CommandError> {
     let stdin = io::stdin();
-    let mut password = String::new();
+    let mut line = Vec::new();
     if stdin.is_terminal() {
         eprint!("Password for {name}: ");
         let before = termios::tcgetattr(&stdin).map_err(io::Error::from)?;
@@ -93,8 +93,8 @@ async fn password(name: &str) -> Result<String, CommandError> {
         termios::tcsetattr(&stdin, OptionalActions::Flush, &silent).map_err(io::Error::from)?;
         let (typed, read) = oneshot::channel();
         thread::spawn(move || {
-            let mut line = String::new();
-            let _ = typed.send(io::stdin().lock().read_line(&mut line).map(|_| line));
+            let mut line = Vec::new();
+            let _ = typed.send(io::stdin().lock().read_until(b'\n', &mut line).map(|_| line));
         });
         // Catch Ctrl-C during the password prompt, so that the terminal's echo is turned back on before the
         // process exits.
@@ -104,11 +104,16 @@ async fn password(name: &str) -> Result<String, CommandError> {
         };
         termios::tcsetattr(&stdin, OptionalActions::Flush, &before).map_err(io::Error::from)?;
         eprintln!();
-        password = read.ok_or(CommandError::QuietExit)??;
+        line = read.ok_or(CommandError::Declined)??;
     } else {
-        stdin.lock().read_line(&mut password)?;
+        stdin.lock().read_until(b'\n', &mut line)?;
     }
-    let password = password.trim_end_matches(['\r', '\n']);
+    // UTF-16 without a byte order mark is valid UTF-8, but has NUL bytes.
+    let text = str::from_utf8(&line).ok().filter(|text| !text.contains('\0'));
+    let text = text.ok_or_else(|| {
+        CommandError::new("the password must be UTF-8 text, not UTF-16 or another encoding")
+    })?;
+    let password = text.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']);
     if password.is_empty() {
         Err(CommandError::new("the password must not be empty"))
     } else {

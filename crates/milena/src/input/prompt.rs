@@ -27,8 +27,10 @@ pub fn confirm(yes: bool, question: &str) -> CommandResult {
     if ["y", "yes"].contains(&response.trim().to_lowercase().as_str()) {
         return Ok(());
     }
-    eprintln!("Nothing was changed.");
-    Err(CommandError::QuietExit)
+    if response.is_empty() {
+        eprintln!("\nStandard input ended without a response. Pass --yes to confirm.");
+    }
+    Err(CommandError::Declined)
 }
 
 /// Warns if config changes delete records or lower durability, even with `--yes`, and asks for confirmation. A

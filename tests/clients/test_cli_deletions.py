@@ -26,7 +26,7 @@ def test_delete_records_by_offset_time_or_all(cli):
     cli("topics create years --set retention.ms=-1")
     lines = [{"value": year, "timestamp": f"{year}-01-01T00:00:00Z"} for year in (2010, 2020, 2011)]
     cli("produce years --json", stdin="\n".join(map(json.dumps, lines)))
-    cli(f"{DELETE} years --before-time 2020-01-01T00:00:00Z --yes")
+    assert "active segment keeps its space" in cli(f"{DELETE} years --before-time 2020-01-01T00:00:00Z --yes").stdout
     assert cli.values("years") == ["2011", "2020"]
     assert "2 records deleted" in cli(f"{DELETE} years --before-time now --yes").stdout
 

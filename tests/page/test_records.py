@@ -72,6 +72,14 @@ def test_what_the_list_shows_is_exported_in_full(person: Person, page: Page, sta
     assert cells == [("hit", "'=1+1"), ("hit", long), ("'@hit", "base64:/w==")]
 
 
+def test_export_says_that_it_has_only_one_page(page: Page, standalone: Site) -> None:
+    standalone.create(["orders"])
+    standalone.produce("orders", [("k", "v")] * 51)
+    page.goto(standalone.url("#/topics/orders"))
+    page.get_by_role("button", name="Export JSON").click()
+    expect(page.locator("#notice")).to_contain_text("only the 50 records on this page")
+
+
 def test_a_partition_is_in_the_order_of_its_offsets(page: Page, standalone: Site) -> None:
     standalone.create(["orders"])
     for late in [5, 1, 9, 3]:

@@ -71,6 +71,16 @@ pub fn plain_value(name: &str, value: &str) -> Result<String, String> {
     Ok(number.to_string())
 }
 
+/// Returns a warning if a retention is given as `6m`, because the user may mean months.
+#[must_use]
+pub fn ambiguous_unit_warning(name: &str, value: &str) -> Option<String> {
+    let number = value.trim().strip_suffix('m')?.trim_end();
+    (name.ends_with("retention.ms") && number.parse::<f64>().is_ok()).then(|| {
+        let unit = if number == "1" { "minute" } else { "minutes" };
+        format!("{name}={number}m means {number} {unit}, not months; write {number}min, or days such as 180d")
+    })
+}
+
 /// Parses a size such as `512KiB`, `1.5 GiB` or `10 GB` to bytes.
 #[must_use]
 pub fn parse_size(text: &str) -> Option<i64> {

@@ -81,7 +81,8 @@ export function createTopic() {
   ];
   ask("New topic", "Create topic", fields, async ({ name, partitions, replicas, settings }) => {
     const wanted = { partitions: partitions ? Number(partitions) : null, replicas: replicas ? Number(replicas) : null };
-    await post("topics", { name, ...wanted, settings: Object.fromEntries(pairs(settings, "=")) });
+    const { warning } = await post("topics", { name, ...wanted, settings: Object.fromEntries(pairs(settings, "=")) });
+    if (warning) notify(warning);
     go(link(["topics", name]));
   });
 }
@@ -125,7 +126,8 @@ export function alterSetting(topic, { name, value, meaning, documentation }) {
       warnedAbout = question;
       return [risks.map((risk) => h("p", { class: "warn" }, risk)), h("p", null, "Nothing has changed yet. Select Update config again to confirm.")];
     }
-    await post("settings", change);
+    const { warning } = await post("settings", change);
+    if (warning) notify(warning);
   });
 }
 

@@ -7,7 +7,7 @@ use milena_admin::{
     Change, Destination, ForcedReset, Header, NewRecord, NewTopic, OffsetSpec, Options, Resource, Writer,
     parse_limit,
     schemas::{Encoder, Part, SchemaChoice},
-    units::plain_value,
+    units::{ambiguous_unit_warning, plain_value},
 };
 use serde::Deserialize;
 use serde_json::json;
@@ -151,6 +151,7 @@ pub async fn handle(session: &Session, route: &str, call: &ApiRequest) -> ApiRes
 
 async fn create_topic(session: &Session, request: CreateTopic) -> ApiResult {
     let CreateTopic { name, partitions, replicas, settings: mut config } = request;
+    let warning = config.iter().find_map(|(name, value)| ambiguous_unit_warning(name, value));
     for (name, value) in &mut config {
         *value = plain_value(name, value).map_err(ApiError::bad_request)?;
     }
@@ -161,7 +162,7 @@ async fn create_topic(session: &Session, request: CreateTopic) -> ApiResult {
         outcomes.into_iter().try_for_each(|(_, outcome)| outcome)
     };
     run_blocking(make).await?;
-    response::json(&json!({}))
+    response::json(&json!({ "warning": warning }))
 }
 
 async fn restore(session: &Session, request: Restore) -> ApiResult {
@@ -185,6 +186,7 @@ async fn add_partitions(session: &Session, request: AddPartitions) -> ApiResult 
 }
 
 async fn change_setting(session: &Session, request: ChangeSetting) -> ApiResult {
+    let warning = request.value.as_ref().and_then(|value| ambiguous_unit_warning(&request.name, value));
     let value = request
         .value
         .map(|value| plain_value(&request.name, &value))
@@ -199,7 +201,7 @@ async fn change_setting(session: &Session, request: ChangeSetting) -> ApiResult 
         return response::json(&json!({ "warnings": warnings, "deletions": deletions }));
     }
     cluster.change_settings(&topic, &changes).await?;
-    response::json(&json!({}))
+    response::json(&json!({ "warning": warning }))
 }
 
 async fn produce(session: &Session, request: Produce) -> ApiResult {

@@ -227,11 +227,27 @@ pub fn pair(text: &str) -> Result<(String, String), String> {
     }
 }
 
+/// A config from the command line.
+#[derive(Clone, Debug)]
+pub struct ConfigArg {
+    name: String,
+    value: String,
+    warning: Option<String>,
+}
+
+impl ConfigArg {
+    /// Warns if the unit was ambiguous, and returns the name and the value.
+    pub fn accept(self) -> (String, String) {
+        crate::input::print_warnings(self.warning.as_slice());
+        (self.name, self.value)
+    }
+}
+
 /// Parses a `NAME=VALUE` config, and converts a value with a unit (`7d`, `1GiB`) to a plain number.
-pub fn setting(text: &str) -> Result<(String, String), String> {
+pub fn setting(text: &str) -> Result<ConfigArg, String> {
     let (name, value) = pair(text)?;
-    let value = units::plain_value(&name, &value)?;
-    Ok((name, value))
+    let warning = units::ambiguous_unit_warning(&name, &value);
+    Ok(ConfigArg { value: units::plain_value(&name, &value)?, name, warning })
 }
 
 /// The threshold after which a group counts as stalled.

@@ -7,7 +7,7 @@ use milena_admin::{Cluster, Resource, Setting, Source, units::meaning};
 
 use crate::{
     CommandError, CommandResult,
-    args::{ConfirmArgs, Output, setting},
+    args::{ConfigArg, ConfirmArgs, Output, setting},
     input::confirm_config_change,
     output::{Cell, Out, Style, Table, markup},
 };
@@ -47,7 +47,7 @@ enum Action {
         of: Resource,
         /// Configs and their new values. Durations and sizes can have units, such as 7d or 1GiB
         #[arg(required = true, value_name = "NAME=VALUE", value_parser = setting)]
-        values: Vec<(String, String)>,
+        values: Vec<ConfigArg>,
         #[command(flatten)]
         confirmation: ConfirmArgs,
     },
@@ -79,7 +79,8 @@ fn resource(text: &str) -> Result<Resource, String> {
 pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> CommandResult {
     let (of, confirmation, changes): (_, _, BTreeMap<String, Option<String>>) = match args.action {
         Some(Action::Set { of, values, confirmation }) => {
-            (of, confirmation, values.into_iter().map(|(name, value)| (name, Some(value))).collect())
+            let values = values.into_iter().map(ConfigArg::accept);
+            (of, confirmation, values.map(|(name, value)| (name, Some(value))).collect())
         }
         Some(Action::Unset { of, names, confirmation }) => {
             (of, confirmation, names.into_iter().map(|name| (name, None)).collect())

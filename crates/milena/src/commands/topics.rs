@@ -12,7 +12,7 @@ use milena_admin::{Cluster, NewTopic, OffsetSpec, Resource, Topic};
 
 use crate::{
     CommandError, CommandResult,
-    args::{ConfirmArgs, setting},
+    args::{ConfigArg, ConfirmArgs, setting},
     input::{confirm, confirm_config_change, glob},
     output::{Cell, Out, Progress, Style, Table, bytes, count, escape},
 };
@@ -68,7 +68,7 @@ enum Action {
         replicas: Option<i16>,
         /// Topic config, such as cleanup.policy=compact
         #[arg(long, alias = "config", value_name = "NAME=VALUE", value_parser = setting)]
-        set: Vec<(String, String)>,
+        set: Vec<ConfigArg>,
         /// Succeed if a topic already exists, and leave it unchanged
         #[arg(long)]
         if_not_exists: bool,
@@ -85,7 +85,7 @@ enum Action {
         partitions: Option<i32>,
         /// Topic config to set
         #[arg(long, alias = "config", value_name = "NAME=VALUE", value_parser = setting)]
-        set: Vec<(String, String)>,
+        set: Vec<ConfigArg>,
         /// Topic config to reset to its default
         #[arg(long, alias = "delete-config", value_name = "NAME")]
         unset: Vec<String>,
@@ -156,7 +156,7 @@ pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> CommandResult 
         None => list(&args.topics, args.internal, cluster, out).await,
         Some(Action::Describe { topics }) => describe::run(&topics, cluster, out).await,
         Some(Action::Create { topics, partitions, replicas, set, if_not_exists, dry_run }) => {
-            let config: BTreeMap<String, String> = set.into_iter().collect();
+            let config: BTreeMap<String, String> = set.into_iter().map(ConfigArg::accept).collect();
             let topic = |name: String| NewTopic { name, partitions, replicas, config: config.clone() };
             let topics: Vec<NewTopic> = topics.into_iter().map(topic).collect();
             let mut outcomes = Vec::new();
@@ -288,13 +288,13 @@ async fn records(topics: &[Topic], cluster: &Cluster) -> Result<HashMap<String, 
 async fn alter(
     topic: &str,
     partitions: Option<i32>,
-    set: Vec<(String, String)>,
+    set: Vec<ConfigArg>,
     unset: Vec<String>,
     confirmation: ConfirmArgs,
     cluster: &Cluster,
     out: &mut Out,
 ) -> CommandResult {
-    let set = set.into_iter().map(|(name, value)| (name, Some(value)));
+    let set = set.into_iter().map(ConfigArg::accept).map(|(name, value)| (name, Some(value)));
     let changes: BTreeMap<_, _> = set.chain(unset.into_iter().map(|name| (name, None))).collect();
     if changes.is_empty() && partitions.is_none() {
         return Err(CommandError::new_with_advice(

@@ -75,7 +75,8 @@ async fn apply(plan: &RecordDeletion, cluster: &Cluster, out: &mut Out) -> Comma
         out.message(&format!("topic/{}: {deleted} deleted", plan.topic))?;
         // Without this, a user with a full disk would go on deleting.
         if plan.records() > 0 {
-            out.message("Brokers free the disk space of whole segments, by default within 6 minutes.")?;
+            out.message("Brokers free the disk space of closed segments without remaining records, by default within 6 minutes.\n\
+                 Each partition's active segment keeps its space (up to segment.bytes) until it rolls or expires.")?;
         }
         return Ok(());
     };

@@ -104,9 +104,13 @@ function forInput(at) {
 
 /// Renders the status line. Its height is constant, so that the rows do not move when live updates are
 /// paused.
-function listStatus({ records: found, held }, topic, query) {
-  const save = (name, ending, write) =>
-    h("button", { type: "button", class: "small", onclick: withNotice(async () => saveFile(`${topic}.${ending}`, await write(topic, found))) }, name);
+function listStatus({ records: found, held, more }, topic, query) {
+  const listed = `the ${many(found.length, "record")} on this page`;
+  const scope = more || query.past ? `only ${listed}. To export all records, run: milena consume ${topic} -o json` : listed;
+  const save = (name, ending, write) => {
+    const onclick = withNotice(async () => `${saveFile(`${topic}.${ending}`, await write(topic, found))}, with ${scope}`);
+    return h("button", { type: "button", class: "small", title: `Exports ${scope}`, onclick }, name);
+  };
   return h(
     "div",
     { class: "list-status", key: "status" },

@@ -82,23 +82,34 @@ fn principal(text: &str) -> Result<String, String> {
     }
 }
 
+/// Compares names without case and word separators, so that `DescribeConfigs` from the web console and
+/// `DESCRIBE_CONFIGS` from Kafka's tools mean `describe-configs`.
+fn is_spelling_of(text: &str, name: &str) -> bool {
+    let [text, name] = [text, name].map(|words| words.replace(['-', '_', ' '], ""));
+    text.eq_ignore_ascii_case(&name)
+}
+
 fn operation(text: &str) -> Result<Operation, String> {
     let wrong = || {
         let names: Vec<&str> = Operation::ALL.iter().map(|operation| operation.name()).collect();
         format!("expected one of {}", names.join(", "))
     };
-    let named = |operation: &Operation| operation.name().eq_ignore_ascii_case(text);
+    let named = |operation: &Operation| is_spelling_of(text, operation.name());
     Operation::ALL.iter().copied().find(named).ok_or_else(wrong)
 }
 
 fn target(text: &str) -> Result<ResourcePattern, String> {
-    if text == "cluster" {
+    if is_spelling_of(text, "cluster") {
         let name = "kafka-cluster".to_owned();
         return Ok(ResourcePattern { kind: ResourceKind::Cluster, pattern: Pattern::Literal, name });
     }
     let wrong = || "expected topic/NAME, group/NAME, transactional-id/NAME or cluster".to_owned();
     let (kind, name) = text.split_once('/').ok_or_else(wrong)?;
-    let kind = ResourceKind::ALL.iter().copied().find(|known| known.name() == kind).ok_or_else(wrong)?;
+    let kind = ResourceKind::ALL
+        .iter()
+        .copied()
+        .find(|known| is_spelling_of(kind, known.name()))
+        .ok_or_else(wrong)?;
     let (pattern, name) = match name.strip_suffix('*') {
         // Kafka stores the wildcard for all names as the literal name `*`.
         Some("") | None => (Pattern::Literal, name),

@@ -1,6 +1,7 @@
 //! `milena produce`
 
 mod encoding;
+mod retention;
 
 use std::{
     fs,
@@ -22,6 +23,7 @@ use crate::{
     output::{Out, Progress, Table, count},
 };
 use encoding::{Encoding, SchemaArgs};
+use retention::RetentionCheck;
 
 pub const EXAMPLES: &str = "\
 Examples:
@@ -104,7 +106,7 @@ pub async fn run(args: Args, cluster: &Cluster, names_registry: bool, out: &mut 
         }
         written.extend(writer.flush().await?);
     } else {
-        args.write_lines(&mut encoding, &mut writer, &mut written).await?;
+        args.write_lines(cluster, &mut encoding, &mut writer, &mut written).await?;
     }
     report(&args.topic, &written, out)
 }
@@ -112,6 +114,7 @@ pub async fn run(args: Args, cluster: &Cluster, names_registry: bool, out: &mut 
 impl Args {
     async fn write_lines(
         &self,
+        cluster: &Cluster,
         encoding: &mut Encoding<'_>,
         writer: &mut Writer,
         written: &mut Vec<Written>,
@@ -121,19 +124,17 @@ impl Args {
         }
         let mut progress = Progress::new(true);
         let mut lines = lines::read(self.files.clone());
+        let mut retention = RetentionCheck::new(cluster, &self.topic);
         let mut number = 0_u64;
         while let Some(line) = lines.recv().await {
             number += 1;
             let record = match line {
-                Ok(line) if self.json && line.trim_ascii().is_empty() => Ok(None),
-                Ok(line) => match self.parse(&line) {
-                    Ok(line) => encoding.encode(line).await.map(Some).map_err(|stop| stop.at_line(number)),
-                    Err(error) => Err(CommandError::new(error).at_line(number)),
-                },
+                Ok(line) => self.to_record(&line, encoding).await.map_err(|stop| stop.at_line(number)),
                 Err(error) => Err(error.into()),
             };
             match record {
                 Ok(Some(record)) => {
+                    retention.warn_if_expired(record.timestamp, number).await;
                     writer.add(&record).await.map_err(|error| self.explain_error(error).at_line(number))?;
                 }
                 Ok(None) => {}
@@ -155,6 +156,23 @@ impl Args {
         Ok(())
     }
 
+    /// Parses and encodes a line. Returns `None` for a blank line that cannot be a record.
+    async fn to_record(
+        &self,
+        line: &[u8],
+        encoding: &mut Encoding<'_>,
+    ) -> Result<Option<NewRecord>, CommandError> {
+        let is_blank = line.trim_ascii().is_empty();
+        let parsed = match self.parse(line) {
+            Err(_) if is_blank => return Ok(None),
+            parsed => parsed.map_err(CommandError::new)?,
+        };
+        match encoding.encode(parsed).await {
+            Err(_) if is_blank && encoding.has_value_schema() => Ok(None),
+            encoded => encoded.map(Some),
+        }
+    }
+
     fn explain_error(&self, error: Error) -> CommandError {
         match error {
             Error::Missing(_) if self.json && self.partition.is_none() && !self.by_key => {
@@ -170,7 +188,8 @@ impl Args {
     fn parse(&self, line: &[u8]) -> Result<Line, String> {
         if self.json {
             let text = str::from_utf8(line).map_err(|_| "the line is not valid UTF-8".to_owned())?;
-            let mut line = json_line::parse(text)?;
+            // Concatenated files have byte order marks in the middle.
+            let mut line = json_line::parse(text.trim_start_matches('\u{feff}'))?;
             let record = &mut line.record;
             record.partition = self.partition.or(record.partition.filter(|_| !self.by_key));
             record.key = record.key.take().or_else(|| self.key.clone().map(Bytes::from));

@@ -23,7 +23,9 @@ pub fn read(files: Vec<PathBuf>) -> mpsc::Receiver<io::Result<Vec<u8>>> {
     thread::spawn(move || {
         for file in files {
             if let Err(error) = read_file(&file, &lines) {
-                let text = format!("{}: {error}", file.display());
+                let name =
+                    if file == Path::new("-") { "standard input".into() } else { file.to_string_lossy() };
+                let text = format!("{name}: {error}");
                 let _ = lines.blocking_send(Err(io::Error::new(error.kind(), text)));
                 return;
             }
@@ -40,6 +42,18 @@ fn read_file(file: &Path, lines: &mpsc::Sender<io::Result<Vec<u8>>>) -> io::Resu
 }
 
 fn read_lines(mut from: impl BufRead, lines: &mpsc::Sender<io::Result<Vec<u8>>>) -> io::Result<()> {
+    let start = from.fill_buf()?;
+    // A terminal reports the end of its input only once.
+    if start.is_empty() {
+        return Ok(());
+    }
+    // Refuse instead of converting, so that a wrong guess cannot alter binary values.
+    if let Some(encoding) = wide_encoding(start) {
+        let message = format!(
+            "the text is {encoding}; convert it with `iconv -f {encoding} -t UTF-8`, or write binary data with --whole"
+        );
+        return Err(io::Error::new(io::ErrorKind::InvalidData, message));
+    }
     let mut first = true;
     loop {
         let mut line = Vec::new();
@@ -51,13 +65,42 @@ fn read_lines(mut from: impl BufRead, lines: &mpsc::Sender<io::Result<Vec<u8>>>)
             return Err(io::Error::new(io::ErrorKind::InvalidData, "a line is longer than 64 MiB"));
         }
         line.pop_if(|byte| ends && *byte == b'\r');
+        // Only warn, because formats such as HL7 have CR within a record.
+        if first && !ends && str::from_utf8(&line).is_ok_and(|text| text.trim_end().contains('\r')) {
+            eprintln!("warning: only LF and CRLF end a line, so lines that end in CR become one record");
+        }
         if std::mem::take(&mut first) && line.starts_with(BYTE_ORDER_MARK) {
             line.drain(..BYTE_ORDER_MARK.len());
+        }
+        if line.is_empty() && !ends {
+            return Ok(());
         }
         if lines.blocking_send(Ok(line)).is_err() {
             // The receiver was dropped.
             return Ok(());
         }
+    }
+}
+
+/// Returns the encoding if an input starts with text in UTF-16 or UTF-32, as Windows shells write it.
+fn wide_encoding(start: &[u8]) -> Option<&'static str> {
+    /// Minimum number of characters that identify text without a byte order mark or a line end.
+    const MIN_CHARACTERS: usize = 5;
+    let is_text = |bytes: &[u8], unit: fn([u8; 2]) -> u16, has_mark: bool| {
+        let units: Vec<u16> = bytes.as_chunks().0.iter().map(|pair| unit(*pair)).collect();
+        let has_line_end = units.contains(&u16::from(b'\n'));
+        let ascii = units.iter().filter(|unit| matches!(unit, 0x9 | 0xa | 0xd | 0x20..0x7f)).count();
+        let is_mostly_ascii =
+            ascii * 2 > units.len() && units.len() >= if has_line_end { 2 } else { MIN_CHARACTERS };
+        // A binary line can start like UTF-16, but its line end is a single byte.
+        (has_mark || is_mostly_ascii) && !units.contains(&0) && (has_line_end || !bytes.ends_with(b"\n"))
+    };
+    match start {
+        [0xff, 0xfe, 0, 0, _, _, 0, 0, ..] | [0, 0, 0xfe, 0xff, 0, 0, ..] => Some("UTF-32"),
+        [0xff, 0xfe, text @ ..] => is_text(text, u16::from_le_bytes, true).then_some("UTF-16"),
+        [0xfe, 0xff, text @ ..] => is_text(text, u16::from_be_bytes, true).then_some("UTF-16"),
+        _ if is_text(start, u16::from_le_bytes, false) => Some("UTF-16LE"),
+        _ => is_text(start, u16::from_be_bytes, false).then_some("UTF-16BE"),
     }
 }
 

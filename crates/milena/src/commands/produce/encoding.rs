@@ -149,6 +149,11 @@ impl<'a> Encoding<'a> {
         Ok(record)
     }
 
+    /// Returns whether a schema for values has been found.
+    pub fn has_value_schema(&self) -> bool {
+        self.encoders.iter().any(|(part, _, encoder)| *part == Part::Value && encoder.is_some())
+    }
+
     /// Returns true if the user edited the JSON of a key or value, so that it no longer matches the original
     /// bytes in the input line's `keyBase64` or `valueBase64`.
     async fn is_edited(&mut self, record: &mut NewRecord, part: Part, text: Option<&[u8]>) -> bool {

@@ -1,0 +1,63 @@
+//! Warns about records that have already expired when they are written.
+
+use std::time::Duration;
+
+use jiff::Timestamp;
+use milena_admin::{Cluster, Resource, units};
+use tokio::{sync::OnceCell, time::timeout};
+
+use crate::input::print_warnings;
+
+/// Maximum time by which reading the topic's configs delays the records.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Compares the timestamps in the input with a topic's retention.
+pub struct RetentionCheck<'a> {
+    cluster: &'a Cluster,
+    topic: &'a str,
+    /// Read at the first timestamp, because most inputs have none.
+    retention_ms: OnceCell<Option<i64>>,
+    has_warned: bool,
+}
+
+impl<'a> RetentionCheck<'a> {
+    pub fn new(cluster: &'a Cluster, topic: &'a str) -> RetentionCheck<'a> {
+        RetentionCheck { cluster, topic, retention_ms: OnceCell::new(), has_warned: false }
+    }
+
+    /// Prints a warning for the first line whose timestamp is older than the retention.
+    pub async fn warn_if_expired(&mut self, timestamp: Option<i64>, line: u64) {
+        let Some(timestamp) = timestamp.filter(|timestamp| *timestamp >= 0 && !self.has_warned) else {
+            return;
+        };
+        let Some(retention_ms) = *self.retention_ms.get_or_init(|| self.read_retention()).await else {
+            return;
+        };
+        let age = Timestamp::now().as_millisecond().saturating_sub(timestamp);
+        if age > retention_ms {
+            self.has_warned = true;
+            print_warnings(&[format!(
+                "line {line}: the timestamp is {} old, but retention.ms of topic {} is {}, so such records can be \
+                 deleted before they are read. Remove the timestamp field to use the current time",
+                units::duration(age),
+                self.topic,
+                units::duration(retention_ms),
+            )]);
+        }
+    }
+
+    /// Returns `None` if producers' timestamps cause no deletion, or if the user cannot read the configs.
+    async fn read_retention(&self) -> Option<i64> {
+        let names = ["retention.ms", "cleanup.policy", "message.timestamp.type"];
+        let topic = [Resource::Topic(self.topic.to_owned())];
+        let (_, configs) = timeout(LOOKUP_TIMEOUT, self.cluster.settings(&topic, Some(&names)))
+            .await
+            .ok()?
+            .ok()?
+            .pop_first()?;
+        let [retention, policy, timestamp_type] =
+            names.map(|name| configs.iter().find(|config| config.name == name)?.value.as_deref());
+        let expires = policy?.contains("delete") && timestamp_type != Some("LogAppendTime");
+        retention?.trim().parse().ok().filter(|retention| expires && *retention >= 0)
+    }
+}

@@ -1,5 +1,5 @@
-//! Verifies client certificates. Accepts those that webpki accepts. For compatibility with Kafka, also
-//! accepts X.509 v1 certificates and client certificates that are themselves in the trust store.
+//! Verifies client certificates with webpki and the checks in [`crate::issuers`]. For compatibility with Kafka,
+//! also accepts X.509 v1 certificates and client certificates that are themselves in the trust store.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,8 +12,9 @@ use rustls::{DistinguishedName, Error, RootCertStore};
 use webpki::KeyUsage;
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
+use crate::issuers::{may_issue, signers};
 use crate::provider::crypto_provider;
-use crate::trust::{is_authority, signature_checks, verify_fallback};
+use crate::trust::{signature_checks, verify_fallback};
 
 /// Verifies client certificates, during or after the handshake.
 #[derive(Debug)]
@@ -34,7 +35,10 @@ impl ClientVerifier {
     /// # Errors
     /// Fails if none of the certificates can be parsed.
     pub fn new(trusted: Vec<CertificateDer<'static>>) -> Result<Self, VerifierBuilderError> {
-        Self::with_issuers(Some(root_store(&trusted)), trusted, true)
+        if root_store(&trusted).is_empty() {
+            return Err(VerifierBuilderError::NoRootAnchors);
+        }
+        Self::for_listener(trusted, true)
     }
 
     /// Creates a verifier that trusts both CAs and individual client certificates.
@@ -47,15 +51,8 @@ impl ClientVerifier {
     ) -> Result<Self, VerifierBuilderError> {
         // webpki treats every root as an issuer. Give it only the CAs, so that a trusted client cannot sign
         // certificates for other clients.
-        let issuers = root_store(trusted.iter().filter(|certificate| is_authority(certificate)));
-        Self::with_issuers((!issuers.is_empty()).then_some(issuers), trusted, is_mandatory)
-    }
-
-    fn with_issuers(
-        issuers: Option<RootCertStore>,
-        trusted: Vec<CertificateDer<'static>>,
-        is_mandatory: bool,
-    ) -> Result<Self, VerifierBuilderError> {
+        let issuers = root_store(trusted.iter().filter(|certificate| may_issue(certificate)));
+        let issuers = (!issuers.is_empty()).then_some(issuers);
         let provider = Arc::new(crypto_provider());
         let (names, algorithms) =
             (root_store(&trusted).subjects(), provider.signature_verification_algorithms);
@@ -92,7 +89,7 @@ impl ClientCertVerifier for ClientVerifier {
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
         let refused = match &self.webpki {
-            Some(webpki) => match webpki.verify_client_cert(certificate, intermediates, now) {
+            Some(webpki) => match webpki.verify_client_cert(certificate, &signers(intermediates), now) {
                 Ok(verified) => return Ok(verified),
                 Err(refused) => Some(refused),
             },
@@ -105,7 +102,9 @@ impl ClientCertVerifier for ClientVerifier {
     signature_checks!(algorithms);
 }
 
-fn root_store<'a>(certificates: impl IntoIterator<Item = &'a CertificateDer<'static>>) -> RootCertStore {
+pub(crate) fn root_store<'a>(
+    certificates: impl IntoIterator<Item = &'a CertificateDer<'static>>,
+) -> RootCertStore {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(certificates.into_iter().cloned());
     roots

@@ -13,6 +13,7 @@ mod authority;
 mod chain;
 mod clients;
 mod deprecated;
+mod issuers;
 mod pem_text;
 mod provider;
 mod rejection;

@@ -10,6 +10,8 @@ use x509_parser::public_key::PublicKey;
 use x509_parser::x509::X509Version;
 
 use crate::algorithms::ALGORITHMS;
+use crate::issuers::may_issue;
+use crate::trust::has_signed;
 
 /// Maximum length of an OID in a message, in bytes. The peer chooses the OID.
 const MAX_OID_BYTES: usize = 32;
@@ -45,6 +47,12 @@ pub(crate) enum Rejection {
         "an issuer in the peer's certificate chain is not a CA: it needs X.509 version 3, CA:TRUE and the key usage keyCertSign"
     )]
     NotCa,
+    #[error(
+        "the peer's own certificate has the basic constraint CA:TRUE; reissue it with CA:FALSE, or trust it directly"
+    )]
+    CaAsLeaf,
+    #[error("the common name of the server's certificate violates a CA's name constraints")]
+    CommonName,
 }
 
 impl Rejection {
@@ -97,6 +105,19 @@ pub(crate) fn explain(error: Error, signers: &[X509Certificate<'_>]) -> Error {
         _ => None,
     };
     rejection.map_or(error, Error::from)
+}
+
+/// Returns the actual reason if no path was found although the `issuers` that the chain names are present.
+pub(crate) fn explain_unknown_issuer(der: &[u8], issuers: &[X509Certificate<'_>]) -> Option<Rejection> {
+    let leaf = parse(der)?;
+    // An untrusted self-signed certificate may have the same name as a trusted one.
+    if issuers.is_empty() || has_signed(der, der) {
+        None
+    } else if leaf.is_ca() {
+        Some(Rejection::CaAsLeaf)
+    } else {
+        issuers.iter().any(|issuer| !may_issue(issuer.as_raw())).then_some(Rejection::NotCa)
+    }
 }
 
 /// Returns the certificates that the presented chain names as issuers.

@@ -1,5 +1,5 @@
-//! Verifies server certificates. Accepts every certificate that webpki accepts, and also some that webpki
-//! rejects but Kafka clients accept.
+//! Verifies server certificates with webpki and the checks in [`crate::issuers`]. Also accepts some certificates
+//! that webpki rejects but Kafka clients accept.
 
 use std::sync::Arc;
 
@@ -8,27 +8,32 @@ use rustls::client::{VerifierBuilderError, WebPkiServerVerifier, verify_server_n
 use rustls::crypto::WebPkiSupportedAlgorithms;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
-use rustls::{CertificateError, Error, RootCertStore};
+use rustls::{CertificateError, Error};
 use webpki::KeyUsage;
 use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
+use crate::clients::root_store;
+use crate::issuers::{HostName, may_issue, signers};
 use crate::provider::crypto_provider;
+use crate::rejection::Rejection;
 use crate::trust::{signature_checks, verify_fallback};
 
 /// Verifies server certificates.
 #[derive(Debug)]
 pub struct ServerVerifier {
-    /// `None` if the `trusted` certificates are pinned.
+    /// Verifier for CA-signed certificates. `None` if only individual server certificates are trusted.
     webpki: Option<Arc<WebPkiServerVerifier>>,
     trusted: Vec<CertificateDer<'static>>,
+    /// Whether the `trusted` certificates are accepted without any further check.
+    is_pinned: bool,
     /// Whether host name verification is disabled.
     any_host: bool,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
 impl ServerVerifier {
-    /// Creates a verifier that trusts the given certificates and every certificate that they signed.
+    /// Creates a verifier that trusts the given certificates and every certificate that a CA among them signed.
     /// Malformed certificates are ignored.
     ///
     /// # Errors
@@ -36,17 +41,26 @@ impl ServerVerifier {
     pub fn new(trusted: Vec<CertificateDer<'static>>) -> Result<ServerVerifier, VerifierBuilderError> {
         let provider = Arc::new(crypto_provider());
         let algorithms = provider.signature_verification_algorithms;
-        let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(trusted.iter().cloned());
-        let webpki = WebPkiServerVerifier::builder_with_provider(roots.into(), provider).build()?;
-        Ok(ServerVerifier { webpki: Some(webpki), trusted, any_host: false, algorithms })
+        if root_store(&trusted).is_empty() {
+            return Err(VerifierBuilderError::NoRootAnchors);
+        }
+        let roots = root_store(trusted.iter().filter(|certificate| may_issue(certificate)));
+        let webpki = (!roots.is_empty())
+            .then(|| WebPkiServerVerifier::builder_with_provider(roots.into(), provider).build());
+        Ok(ServerVerifier {
+            webpki: webpki.transpose()?,
+            trusted,
+            is_pinned: false,
+            any_host: false,
+            algorithms,
+        })
     }
 
     /// Creates a verifier that accepts exactly these certificates, whatever their issuer, names and validity period.
     #[must_use]
     pub fn pinned(trusted: Vec<CertificateDer<'static>>) -> ServerVerifier {
         let algorithms = crypto_provider().signature_verification_algorithms;
-        ServerVerifier { webpki: None, trusted, any_host: true, algorithms }
+        ServerVerifier { webpki: None, trusted, is_pinned: true, any_host: true, algorithms }
     }
 
     /// Disables host name verification, like an empty `ssl.endpoint.identification.algorithm` in Kafka.
@@ -55,8 +69,17 @@ impl ServerVerifier {
         ServerVerifier { any_host: true, ..self }
     }
 
+    /// Returns the names that a certificate claims through its subject. webpki does not constrain them.
+    fn subject_names(&self, certificate: &CertificateDer<'_>, host: &ServerName<'_>) -> Vec<HostName> {
+        // The JDK reads only the last common name. An earlier one must not be a way around the constraints.
+        let uses_earlier =
+            !self.any_host && find_common_name(certificate, host).is_some_and(|later| later > 0);
+        let earlier = uses_earlier.then(|| HostName::Dns(host.to_str().into_owned()));
+        HostName::from_common_name(certificate).into_iter().chain(earlier).collect()
+    }
+
     fn check_name(&self, certificate: &CertificateDer<'_>, name: &ServerName<'_>) -> Result<(), Error> {
-        if self.any_host || is_common_name(certificate, name) {
+        if self.any_host || find_common_name(certificate, name).is_some() {
             return Ok(());
         }
         match ParsedCertificate::try_from(certificate) {
@@ -79,21 +102,42 @@ impl ServerCertVerifier for ServerVerifier {
         ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        use CertificateError::{NotValidForName, NotValidForNameContext};
-        let Some(webpki) = &self.webpki else {
+        use CertificateError::{NotValidForName, NotValidForNameContext, UnknownIssuer};
+        if self.is_pinned {
             return match self.trusted.iter().any(|pinned| pinned.as_ref() == certificate.as_ref()) {
                 true => Ok(ServerCertVerified::assertion()),
                 false => Err(CertificateError::ApplicationVerificationFailure.into()),
             };
-        };
-        let refused = match webpki.verify_server_cert(certificate, intermediates, name, ocsp, now) {
-            Ok(verified) => return Ok(verified),
-            Err(refused) => refused,
+        }
+        // Like the JDK, apply only the constraints of intermediate CAs to the subject.
+        let names = self.subject_names(certificate, name);
+        let (forbidding, issuers): (Vec<_>, Vec<_>) = signers(intermediates)
+            .into_iter()
+            .partition(|ca| names.iter().any(|name| name.is_forbidden_by(ca)));
+        let result = self
+            .webpki
+            .as_ref()
+            .map(|webpki| webpki.verify_server_cert(certificate, &issuers, name, ocsp, now));
+        let refused = match result {
+            Some(Ok(verified)) => return Ok(verified),
+            Some(Err(Error::InvalidCertificate(UnknownIssuer))) if !forbidding.is_empty() => {
+                Some(Rejection::CommonName.into())
+            }
+            other => other.and_then(Result::err),
         };
         // webpki checks the name last, so a name error means that all other checks passed.
-        if !matches!(refused, Error::InvalidCertificate(NotValidForName | NotValidForNameContext { .. })) {
-            let usage = KeyUsage::server_auth();
-            verify_fallback(certificate, intermediates, &self.trusted, usage, now, Some(refused))?;
+        if !matches!(
+            refused,
+            Some(Error::InvalidCertificate(NotValidForName | NotValidForNameContext { .. }))
+        ) {
+            verify_fallback(
+                certificate,
+                intermediates,
+                &self.trusted,
+                KeyUsage::server_auth(),
+                now,
+                refused,
+            )?;
         }
         self.check_name(certificate, name).map(|()| ServerCertVerified::assertion())
     }
@@ -101,22 +145,25 @@ impl ServerCertVerifier for ServerVerifier {
     signature_checks!(algorithms);
 }
 
-/// Returns whether the certificate has no DNS subject alternative name and its common name matches the host.
+/// Finds a common name that matches the host, if the certificate has no DNS subject alternative name. Returns the
+/// number of common names after it.
+///
 /// X.509 v1 certificates cannot have alternative names, and `keytool` adds none by default.
-fn is_common_name(presented: &CertificateDer<'_>, name: &ServerName<'_>) -> bool {
+fn find_common_name(presented: &CertificateDer<'_>, name: &ServerName<'_>) -> Option<usize> {
     let (ServerName::DnsName(host), Ok((_, certificate))) = (name, X509Certificate::from_der(presented))
     else {
-        return false;
+        return None;
     };
     let is_host = |name: &GeneralName<'_>| matches!(name, GeneralName::DNSName(_));
     match certificate.subject_alternative_name() {
         Ok(None) => {}
         Ok(Some(names)) if !names.value.general_names.iter().any(is_host) => {}
-        _ => return false,
+        _ => return None,
     }
     let host = host.as_ref();
-    let mut names = certificate.subject().iter_common_name().filter_map(|name| name.as_str().ok());
-    names.any(|name| match (name.strip_prefix("*."), host.split_once('.')) {
+    let names: Vec<_> =
+        certificate.subject().iter_common_name().map(|name| name.as_str().unwrap_or_default()).collect();
+    names.iter().rev().position(|name| match (name.strip_prefix("*."), host.split_once('.')) {
         (Some(domain), Some((_, rest))) => domain.contains('.') && domain.eq_ignore_ascii_case(rest),
         _ => name.eq_ignore_ascii_case(host),
     })

@@ -14,8 +14,9 @@ use x509_parser::oid_registry::{OID_PKCS1_SHA1WITHRSA, OID_SHA1_WITH_RSA};
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 use x509_parser::x509::X509Version;
 
+use crate::issuers::may_issue;
 use crate::provider::signing_key;
-use crate::rejection::{explain, named_issuers, parse};
+use crate::rejection::{explain, explain_unknown_issuer, named_issuers, parse};
 use crate::version1::Version1Certificate;
 
 /// Returns a certificate's public key, or `None` if the certificate is malformed.
@@ -97,7 +98,7 @@ fn check_validity(certificate: &X509Certificate<'_>, now: i64) -> Result<(), Cer
 }
 
 fn is_valid_authority(der: &[u8], now: i64) -> bool {
-    is_authority(der) && parse(der).is_some_and(|ca| check_validity(&ca, now).is_ok())
+    may_issue(der) && parse(der).is_some_and(|ca| check_validity(&ca, now).is_ok())
 }
 
 /// Accepts a certificate that webpki has `refused`, if it is directly trusted or is X.509 v1 with a valid chain.
@@ -121,7 +122,9 @@ pub(crate) fn verify_fallback(
         refused = Some(error);
     }
     let issuers = named_issuers(presented, intermediates, trusted);
-    Err(clearer_error(refused.map(|error| explain(error, &issuers)), reason))
+    let error = clearer_error(refused.map(|error| explain(error, &issuers)), reason);
+    let is_unknown = error == Error::from(CertificateError::UnknownIssuer);
+    Err(is_unknown.then(|| explain_unknown_issuer(presented, &issuers)).flatten().map_or(error, Error::from))
 }
 
 /// Chooses the more helpful of webpki's verification error and this crate's. webpki's errors can mislead: for

@@ -17,7 +17,8 @@ use x509_parser::prelude::{FromDer as _, X509Certificate};
 use x509_parser::x509::X509Version;
 
 use crate::algorithms::ALGORITHMS;
-use crate::rejection::{Rejection, parse};
+use crate::issuers::may_sign_certificates;
+use crate::rejection::Rejection;
 
 /// DER of the field `version [0] EXPLICIT INTEGER 2` (RFC 5280, section 4.1).
 const VERSION_3: &[u8] = &[0xa0, 0x03, 0x02, 0x01, 0x02];
@@ -81,12 +82,6 @@ fn check_path(path: &VerifiedPath<'_>) -> Result<(), webpki::Error> {
         is_constrained |= anchor_from_trusted_cert(&ca.der())?.name_constraints.is_some();
     }
     if is_constrained { Err(webpki::Error::NameConstraintViolation) } else { Ok(()) }
-}
-
-/// Returns whether the key usage, if there is one, includes `keyCertSign` (RFC 5280, section 6.1.4).
-fn may_sign_certificates(der: &[u8]) -> bool {
-    let Some(ca) = parse(der) else { return false };
-    ca.key_usage().is_ok_and(|usage| usage.is_none_or(|usage| usage.value.key_cert_sign()))
 }
 
 fn convert_error(error: webpki::Error) -> Error {

@@ -8,6 +8,7 @@ mod bundle;
 mod compare;
 mod java_pattern;
 mod load;
+mod pattern;
 mod resolve;
 mod rules;
 mod validate;
@@ -15,21 +16,13 @@ mod validate;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::OnceLock;
 
-use fancy_regex::{Regex, RegexBuilder};
-
 pub use compare::compare;
 
+use self::pattern::{Matcher, Purpose};
 use crate::Error;
 use crate::json::{self, Json, Members};
 use crate::limits::Budget;
 use crate::memory::{check_memory, estimate_json};
-
-/// Number of bytes of a compiled regular expression that are charged as one step of the work [`Budget`].
-const PATTERN_BYTES_PER_STEP: usize = 32;
-/// Maximum size of one compiled automaton, in bytes.
-const MAX_PATTERN_BYTES: usize = 1 << 20;
-/// Maximum number of backtracking steps in one match.
-const MAX_BACKTRACKS: usize = 20_000;
 
 /// An index into [`Schema::nodes`].
 type Id = usize;
@@ -115,7 +108,7 @@ enum Additional {
 #[derive(Debug)]
 struct Pattern {
     text: String,
-    compiled: OnceLock<Option<Box<Regex>>>,
+    compiled: OnceLock<Option<Box<Matcher>>>,
 }
 
 impl Pattern {
@@ -130,45 +123,12 @@ impl Pattern {
         let compiled = match self.compiled.get() {
             Some(compiled) => compiled,
             None => {
-                let compiled = compile_pattern(&self.text, budget, |bytes| {
-                    let regex = RegexBuilder::new(&self.text)
-                        .backtrack_limit(MAX_BACKTRACKS)
-                        .delegate_size_limit(bytes)
-                        .build();
-                    regex.ok().map(Box::new)
-                })?;
-                self.compiled.get_or_init(|| compiled)
+                let compiled = Matcher::compile(&self.text, Purpose::Comparison, budget)?;
+                self.compiled.get_or_init(|| compiled.map(Box::new))
             }
         };
-        let Some(regex) = compiled else { return Ok(None) };
-        let found = regex.is_match(text).ok();
-        budget.spend(if found.is_some() { 0 } else { MAX_BACKTRACKS })?;
-        Ok(found)
+        compiled.as_ref().map_or(Ok(None), |matcher| matcher.is_found_in(text, budget))
     }
-}
-
-/// Compiles a regular expression by calling `build` with growing size limits until it succeeds. The result
-/// stays in memory, so its size counts against the work budget: a pattern of a few bytes can compile to a
-/// megabyte.
-fn compile_pattern<T>(
-    text: &str,
-    budget: &mut Budget,
-    build: impl Fn(usize) -> Option<T>,
-) -> Result<Option<T>, Error> {
-    // The regex engine applies its size limit to each automaton separately, so estimate how many automata the
-    // pattern needs. Every look-around, word boundary and back reference adds more.
-    let is_split = |pair: &[u8]| {
-        matches!(pair, [b'\\', b'b' | b'B' | b'k' | b'1'..=b'9'] | [b'?', b'=' | b'!' | b'<' | b'>'])
-    };
-    let automata = 1 + 2 * text.as_bytes().windows(2).filter(|pair| is_split(pair)).count();
-    budget.spend(5000 + text.len() * 16)?;
-    for size_limit in [16 << 10, 128 << 10, MAX_PATTERN_BYTES] {
-        budget.spend(size_limit / PATTERN_BYTES_PER_STEP * automata)?;
-        if let Some(compiled) = build(size_limit) {
-            return Ok(Some(compiled));
-        }
-    }
-    Ok(None)
 }
 
 impl Typed {

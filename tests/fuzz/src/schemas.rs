@@ -8,6 +8,7 @@ const AVRO: &str = r#"{"type":"record","name":"a.R","fields":[
     {"name":"tags","type":{"type":"map","values":{"type":"enum","name":"E","symbols":["A","B"]}}},
     {"name":"next","type":["null",{"type":"array","items":"R"}],"default":null}]}"#;
 const JSON: &str = r##"{"type":"object","required":["id"],"patternProperties":{"^t":{"maxProperties":2}},
+    "propertyNames":{"pattern":"^(?:(?!_)([a-z])\\1?){1,9}(?<=d|gs|t)$"},
     "properties":{"id":{"type":["integer","null"],"multipleOf":0.5},"next":{"items":{"$ref":"#"}}},
     "oneOf":[{"not":{"const":1}},{"enum":[1,"a"]}],"additionalProperties":false}"##;
 const PROTOBUF: &str = r#"syntax = "proto3"; package a; import "confluent/meta.proto";

@@ -6,13 +6,14 @@
 
 use std::collections::{BTreeSet, HashMap};
 use std::rc::Rc;
+use std::sync::Arc;
 
-use jsonschema::{Draft, PatternOptions, ValidationOptions};
 use serde_json::{Map, Value, json};
 
+use super::Schema;
 use super::load::{Dialect, TYPES};
+use super::pattern::{Matcher, Purpose};
 use super::resolve::{Index, ScopedSchema};
-use super::{MAX_BACKTRACKS, Schema, compile_pattern};
 use crate::json::Json;
 use crate::limits::{Budget, check_depth};
 use crate::{Error, check_memory};
@@ -23,20 +24,20 @@ pub const BUNDLE_URI: &str = "urn:milena:bundle";
 /// the validator reaches the keyword, the limits on nesting depth and total work are checked. The keyword's
 /// value is the estimated work of validating against the subschema.
 pub const GUARD_KEYWORD: &str = "x-guard";
+/// Accompanies [`GUARD_KEYWORD`], and lists the patterns of the subschema's `patternProperties`.
+pub const NAMES_KEYWORD: &str = "x-names";
+/// Replaces the keyword `pattern`, whose work `jsonschema` does not bound.
+pub const PATTERN_KEYWORD: &str = "x-pattern";
 /// Estimated peak memory for compiling one subschema, in bytes.
 const BYTES_PER_SUBSCHEMA: usize = 8 << 10;
 /// Keywords whose subschemas apply to the same value as their parent.
 const IN_PLACE: &[&str] =
     &["$ref", "allOf", "anyOf", "oneOf", "not", "if", "then", "else", "dependencies", "dependentSchemas"];
 
-/// Returns `jsonschema` options that never fetch a document and that limit each compiled pattern to
-/// `pattern_bytes`.
-pub fn options<'a>(pattern_bytes: usize) -> ValidationOptions<'a> {
-    let patterns = PatternOptions::fancy_regex().backtrack_limit(MAX_BACKTRACKS).size_limit(pattern_bytes);
-    jsonschema::options().offline().with_draft(Draft::Draft202012).with_pattern_options(patterns)
-}
+/// The compiled patterns of a schema. An unsupported pattern maps to `None`.
+pub type Patterns = HashMap<(Purpose, String), Option<Arc<Matcher>>>;
 
-pub fn build(schema: &Schema) -> Result<Value, Error> {
+pub fn build(schema: &Schema) -> Result<(Value, Patterns), Error> {
     let (dialect, mut budget) = (Dialect::of(&schema.json), Budget::new());
     let mut bundler = Bundler {
         index: schema.index(dialect, &mut budget)?,
@@ -55,17 +56,18 @@ pub fn build(schema: &Schema) -> Result<Value, Error> {
             Json::Bool(allows) => (*allows).into(),
             _ => bundler.convert(json, &outer)?.into(),
         };
-        definitions.insert(
-            definitions.len().to_string(),
-            json!({"if": {GUARD_KEYWORD: estimate_cost(json)}, "then": body}),
-        );
+        let mut guard = Map::from_iter([(GUARD_KEYWORD.to_owned(), estimate_cost(json).into())]);
+        if let Some(Value::Object(patterns)) = body.get("patternProperties") {
+            guard.insert(NAMES_KEYWORD.to_owned(), patterns.keys().cloned().collect());
+        }
+        definitions.insert(definitions.len().to_string(), json!({"if": guard, "then": body}));
     }
     let mut heights = HashMap::new();
     for id in 0..definitions.len() {
         let height = bundler.measure_chain(id, 0, &mut heights);
         height.and_then(check_depth).map_err(|error| Error(format!("{error}; check it for a $ref cycle")))?;
     }
-    Ok(Value::Object(Map::from_iter([("$defs".to_owned(), definitions.into())])))
+    Ok((Value::Object(Map::from_iter([("$defs".to_owned(), definitions.into())])), bundler.patterns))
 }
 
 /// Estimates the cost of validating a value against a subschema: the number of its patterns and required
@@ -94,8 +96,7 @@ struct Bundler<'a> {
     /// For each converted subschema, the IDs of its subschemas that apply to the same JSON value, such as
     /// those in `allOf` or `$ref` (see [`IN_PLACE`]).
     in_place: Vec<Vec<usize>>,
-    /// Whether `jsonschema` can compile each regular expression.
-    patterns: HashMap<&'a str, bool>,
+    patterns: Patterns,
 }
 
 impl<'a> Bundler<'a> {
@@ -124,6 +125,11 @@ impl<'a> Bundler<'a> {
             if !dialect.is_modern() {
                 return Ok(out);
             }
+        }
+        if let Some(pattern) = json.get_str("pattern")
+            && self.compile_pattern(pattern, Purpose::Values)?
+        {
+            out.insert(PATTERN_KEYWORD.to_owned(), pattern.into());
         }
         let is_tuple = matches!(json.get("items"), Some(Json::Array(_)));
         for (keyword, value) in json.members().iter().filter(|(keyword, _)| dialect.has_keyword(keyword)) {
@@ -181,13 +187,12 @@ impl<'a> Bundler<'a> {
                 for (name, inner) in value.members() {
                     if let Json::Array(names) = inner {
                         members.insert(name.clone(), distinct_names(names));
-                    } else if keyword != "patternProperties" || self.is_supported(name)? {
+                    } else if keyword != "patternProperties" || self.compile_pattern(name, Purpose::Names)? {
                         members.insert(name.clone(), self.link(keyword, inner, base));
                     }
                 }
                 members.into()
             }
-            ("pattern", Json::String(pattern)) if self.is_supported(pattern)? => pattern.as_str().into(),
             ("required" | "type", Json::Array(names)) => distinct_names(names),
             // The registry accepts any number, but the arithmetic in `jsonschema` overflows unless the
             // divisor is positive.
@@ -206,17 +211,15 @@ impl<'a> Bundler<'a> {
         }))
     }
 
-    /// Returns whether `jsonschema` compiles `pattern`. Other patterns, such as those with Java-only syntax,
-    /// are not validated.
-    fn is_supported(&mut self, pattern: &'a str) -> Result<bool, Error> {
-        if let Some(known) = self.patterns.get(pattern) {
-            return Ok(*known);
+    /// Compiles `pattern`, and returns whether it is supported. Other patterns, such as those with Java-only
+    /// syntax, are not validated.
+    fn compile_pattern(&mut self, pattern: &str, purpose: Purpose) -> Result<bool, Error> {
+        let key = (purpose, pattern.to_owned());
+        if let Some(known) = self.patterns.get(&key) {
+            return Ok(known.is_some());
         }
-        let schema = json!({"pattern": pattern});
-        let compiled =
-            compile_pattern(pattern, &mut self.budget, |bytes| options(bytes).build(&schema).ok())?;
-        self.patterns.insert(pattern, compiled.is_some());
-        Ok(compiled.is_some())
+        let compiled = Matcher::compile(pattern, purpose, &mut self.budget)?;
+        Ok(self.patterns.entry(key).or_insert(compiled.map(Arc::new)).is_some())
     }
 
     /// Returns the length of the longest chain of subschemas, linked by keywords such as `$ref` and `allOf`,

@@ -4,14 +4,16 @@
 //! behind a [`Guard`] keyword, which stops the descent when a limit is reached.
 
 use std::cell::RefCell;
+use std::sync::Arc;
 
 use jsonschema::error::{TypeKind, ValidationErrorKind as ErrorKind};
 use jsonschema::paths::LocationSegment;
 use jsonschema::{Draft, JsonType, Keyword, Registry, ValidationError, Validator};
 use serde_json::{Value, json};
 
-use super::bundle::{self, BUNDLE_URI, GUARD_KEYWORD};
-use super::{MAX_PATTERN_BYTES, Schema};
+use super::Schema;
+use super::bundle::{self, BUNDLE_URI, GUARD_KEYWORD, NAMES_KEYWORD, PATTERN_KEYWORD};
+use super::pattern::{self, MAX_PATTERN_BYTES, Matcher, Purpose};
 use crate::json::Json;
 use crate::limits::{Budget, shorten};
 use crate::mismatch::Mismatch;
@@ -48,14 +50,25 @@ impl Schema {
         let unusable = |error: &dyn std::fmt::Display| {
             Error(format!("the schema cannot be used for validation: {}", shorten(&error.to_string(), 300)))
         };
-        let bundle = bundle::build(self).map_err(|error| unusable(&error))?;
+        let (bundle, patterns) = bundle::build(self).map_err(|error| unusable(&error))?;
         let registry = Registry::new().draft(Draft::Draft202012).add(BUNDLE_URI, &bundle);
         let registry = registry.and_then(|builder| builder.prepare()).map_err(|error| unusable(&error))?;
-        bundle::options(MAX_PATTERN_BYTES)
+        let find_pattern = Arc::new(move |purpose: Purpose, source: &Value| {
+            patterns.get(&(purpose, source.as_str()?.to_owned()))?.clone()
+        });
+        let find_name = find_pattern.clone();
+        pattern::options(MAX_PATTERN_BYTES)
             .with_registry(&registry)
-            .with_keyword(GUARD_KEYWORD, |_, weight, _| {
+            .with_keyword(GUARD_KEYWORD, move |guard, weight, _| {
                 let weight = weight.as_u64().and_then(|weight| weight.try_into().ok()).unwrap_or(1);
-                Ok(Box::new(Guard { weight }))
+                let names = guard.get(NAMES_KEYWORD).and_then(Value::as_array).into_iter().flatten();
+                let names = names.filter_map(|source| find_name(Purpose::Names, source)).collect();
+                Ok(Box::new(Guard { weight, names }))
+            })
+            .with_keyword(PATTERN_KEYWORD, move |_, source, _| {
+                let matcher = find_pattern(Purpose::Values, source)
+                    .ok_or_else(|| ValidationError::custom("unknown pattern"))?;
+                Ok(Box::new(PatternKeyword(matcher)))
             })
             .build(&json!({"$ref": format!("{BUNDLE_URI}#/$defs/0")}))
             .map(Box::new)
@@ -107,6 +120,19 @@ fn run_guarded<T>(builds_errors: bool, validate: impl FnOnce() -> T) -> Result<T
     USAGE.take().map_or(Ok(()), |usage| usage.result).map(|()| outcome)
 }
 
+/// Runs a keyword's check with the current validation's resources. Returns `false` once a limit is exceeded.
+fn check_within_limits(check: impl FnOnce(&mut Usage) -> Result<bool, Error>) -> bool {
+    USAGE.with_borrow_mut(|usage| {
+        usage.as_mut().is_none_or(|usage| {
+            usage.result.is_ok()
+                && check(usage).unwrap_or_else(|error| {
+                    usage.result = Err(error);
+                    false
+                })
+        })
+    })
+}
+
 /// Returns the approximate stack position, which is used to limit recursion. A depth counter would not work,
 /// because `jsonschema` does not tell a custom keyword when its subschema ends.
 fn stack_address() -> usize {
@@ -132,22 +158,45 @@ struct Guard {
     /// Relative cost of validating a value against the subschema: the number of its patterns and required
     /// property names, plus 1.
     weight: usize,
+    /// The patterns that `jsonschema` matches against each property name.
+    names: Vec<Arc<Matcher>>,
 }
 
 impl<'i> Keyword<'i> for Guard {
     fn is_valid(&self, instance: &'i Value) -> bool {
-        USAGE.with_borrow_mut(|usage| {
-            usage.as_mut().is_none_or(|usage| {
-                if usage.result.is_ok() {
-                    usage.result = usage.charge(self.weight, instance);
+        check_within_limits(|usage| {
+            usage.charge(self.weight, instance)?;
+            for matcher in &self.names {
+                for (name, _) in instance.as_object().into_iter().flatten() {
+                    matcher.charge_name(name, &mut usage.budget)?;
                 }
-                usage.result.is_ok()
-            })
+            }
+            Ok(true)
         })
     }
 
     fn validate(&self, instance: &'i Value) -> Result<(), ValidationError<'i>> {
         if self.is_valid(instance) { Ok(()) } else { Err(ValidationError::custom("limit exceeded")) }
+    }
+}
+
+/// The keyword `pattern`, with bounded work.
+struct PatternKeyword(Arc<Matcher>);
+
+impl<'i> Keyword<'i> for PatternKeyword {
+    fn is_valid(&self, instance: &'i Value) -> bool {
+        let Value::String(text) = instance else { return true };
+        check_within_limits(|usage| {
+            self.0.is_found_in(text, &mut usage.budget)?.ok_or_else(|| self.0.too_complex())
+        })
+    }
+
+    fn validate(&self, instance: &'i Value) -> Result<(), ValidationError<'i>> {
+        if self.is_valid(instance) {
+            return Ok(());
+        }
+        let (value, pattern) = (shorten(&instance.to_string(), 60), shorten(self.0.source(), 300));
+        Err(ValidationError::custom(format!(r#"{value} does not match "{pattern}""#)))
     }
 }
 

@@ -4,6 +4,7 @@
 mod avro;
 mod bounds;
 mod json_schema;
+mod patterns;
 mod protobuf;
 
 use milena_schemas::{

@@ -1,0 +1,85 @@
+//! Regular expressions in JSON Schema: ordinary ones are enforced, and none takes unbounded work.
+
+use serde_json::{Value, json};
+
+use crate::*;
+
+const ENDLESS: &str = "(?:(?:(?=a)(?=.)){99999}(?=a)){99999999}";
+
+fn load(schema: &Value) -> Schema {
+    Schema::parse(Format::Json, &schema.to_string(), &[]).unwrap()
+}
+
+/// Returns the reason for rejecting a value, which is empty if the value is valid.
+fn validate(schema: &Value, value: &Value) -> String {
+    load(schema).encode(1, &value.to_string(), None).err().map(|error| error.0).unwrap_or_default()
+}
+
+fn names(pattern: &str) -> Value {
+    json!({"patternProperties": {pattern: {}}, "additionalProperties": false})
+}
+
+fn compare(pattern: &str, property: &str) -> String {
+    let old = load(&json!({"properties": {property: {}}, "additionalProperties": false}));
+    find_incompatibilities(Level::Backward, &load(&names(pattern)), &[(1, &old)]).concat()
+}
+
+#[test]
+fn ordinary_patterns_are_enforced() {
+    for (pattern, valid, invalid) in [
+        (r"^(?=.*[A-Z])(?=.*\d)(?!.*\s).{8,64}$", "Passw0rd", "passw0rd"),
+        (r"^((?!\.\.).)*$", "a.b", "a..b"),
+        (r"^(?=.{1,253}$)((?!-)[a-z0-9-]{1,63}(?<!-)\.){1,127}[a-z]{2,63}$", "a-b.example", "a-.example"),
+        (r"^P(?!$)(\d+D)?(T(?=\d)(\d+H)?)?$", "P1DT2H", "P1DT"),
+        (r"^\d{4}(-?)\d\d\1\d\d$", "2026-01-02", "2026-0102"),
+        (r"(?i)^(?!x-)[a-z\xe0-\xff-]+\b", "É-a", "X-a"),
+        (r"^(?!_)([a-z]{1,50} ?)*$", "two words", "aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa!"),
+    ] {
+        assert_eq!(validate(&json!({"pattern": pattern}), &json!(valid)), "", "{pattern}");
+        let reason = validate(&json!({"pattern": pattern}), &json!(invalid));
+        assert!(reason.ends_with(&format!(r#""{invalid}" does not match "{pattern}""#)), "{reason}");
+        assert_eq!(validate(&names(pattern), &json!({valid: 1})), "", "{pattern}");
+        assert!(validate(&names(pattern), &json!({invalid: 1})).contains("does not allow"), "{pattern}");
+        assert_eq!(compare(pattern, valid), "", "{pattern}");
+        assert!(compare(pattern, invalid).contains("PROPERTY_REMOVED"), "{pattern}");
+    }
+}
+
+#[test]
+fn ordinary_patterns_accept_long_values() {
+    for pattern in ["^.{1,65535}$", "^((?!<script).)*$", r"^(?!\s*$).+", "^(?:[a-z0-9+/]{4})*$"] {
+        assert_eq!(validate(&json!({"pattern": pattern}), &json!("text".repeat(15_000))), "", "{pattern}");
+    }
+}
+
+#[test]
+fn endless_pattern_is_given_up() {
+    assert!(compare(ENDLESS, "a").contains("PROPERTY_REMOVED"));
+    let modern = "https://json-schema.org/draft/2020-12/schema";
+    for schema in [
+        json!({"additionalProperties": {"pattern": ENDLESS}}),
+        json!({"additionalProperties": {"not": {"pattern": ENDLESS}}}),
+        json!({"propertyNames": {"pattern": ENDLESS}}),
+        names(ENDLESS),
+        json!({"$schema": modern, "allOf": [names(ENDLESS)], "unevaluatedProperties": false}),
+    ] {
+        assert!(validate(&schema, &json!({"a": "a"})).contains("too complex"), "{schema}");
+        assert_eq!(validate(&schema, &json!({})), "", "{schema}");
+    }
+}
+
+#[test]
+fn compilation_is_bounded() {
+    for part in [r"(?i:\p{Any})", r"(?i:[ -\x{10FFFF}])", r"\pL\pL\pL\pL", r"\cA"] {
+        let schema = json!({"pattern": part.repeat(4000)});
+        assert!(validate(&schema, &json!("a")).contains("too complex"), "{part}");
+    }
+    let references: String = (1..40).map(|group| format!(r"(\{group}\{group})")).collect();
+    let repetitions = (0..12).fold("a".to_owned(), |inner, _| format!("(?:{inner})+b?(?:{inner})+"));
+    for pattern in [format!("(a){references}"), repetitions] {
+        assert!(validate(&names(&pattern), &json!({})).contains("too complex"));
+    }
+    // Each group calls the previous one twice, and the library would expand every call.
+    let calls: String = (1..40).map(|group| format!(r"(\g<{group}>\g<{group}>)")).collect();
+    assert!(compare(&format!("(a){calls}"), "a").contains("PROPERTY_REMOVED"));
+}

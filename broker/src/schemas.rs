@@ -19,7 +19,7 @@ use milena_node::{
     node::{Node, SchemaSnapshot},
     peers::Peers,
 };
-use milena_registry::{Error, Method, Reply, Request};
+use milena_registry::{Error, Method, Outcome, Progress, Reply, Request, Rights};
 use milena_replicas::stalls::{aside, watched};
 use prometheus_client::metrics::{counter::Counter, family::Family, gauge::Gauge};
 use tokio::{
@@ -36,6 +36,8 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_DELAY: Duration = Duration::from_millis(50);
 /// Size of a request body, in bytes, above which it is not parsed on a thread that also serves network I/O.
 const LONG_BODY: usize = 16 * 1024;
+/// Time after which a compatibility check with many versions lets other requests have the locks.
+const TURN: Duration = Duration::from_millis(100);
 
 /// Lock that lets only one request in the process parse or list schemas at a time, because the memory limit
 /// for that work covers the whole process.
@@ -45,6 +47,20 @@ static PARSING: Mutex<()> = Mutex::const_new(());
 /// guard must not be held across I/O.
 async fn lock_for_parsing(request: &Request) -> Option<MutexGuard<'static, ()>> {
     if request.may_use_much_memory() { Some(PARSING.lock().await) } else { None }
+}
+
+/// Evaluates a request for one [`TURN`]. Returns `None` if it needs another turn. The caller then releases its locks
+/// and yields, so that other subjects are served and a shutdown can cancel the request.
+fn evaluate(
+    snapshot: &SchemaSnapshot,
+    request: &Request,
+    permissions: Rights<'_>,
+    progress: &mut Progress,
+) -> Option<Outcome> {
+    let end = Instant::now() + TURN;
+    milena_registry::answer_or_pause(&snapshot.registry, request, permissions, progress, &|| {
+        Instant::now() >= end
+    })
 }
 
 /// Returns the registry's port if it is available to clients of this Kafka listener.
@@ -149,10 +165,8 @@ impl Schemas {
     ) -> Result<Reply, Error> {
         let is_long = question.body.len() > LONG_BODY;
         let decide = async |snapshot: &SchemaSnapshot| {
-            authorization::decide(&self.node, requester, request, &|permissions| {
-                aside(is_long, || {
-                    watched(|| milena_registry::answer(&snapshot.registry, request, permissions))
-                })
+            authorization::decide(&self.node, requester, request, &|permissions, progress| {
+                aside(is_long, || watched(|| evaluate(snapshot, request, permissions, progress)))
             })
             .await
         };

@@ -4,7 +4,8 @@ use std::cell::RefCell;
 
 use milena_auth::acl::{AclOperation, AclResourceType, CLUSTER_NAME};
 use milena_node::{auth::Requester, node::Node};
-use milena_registry::{Access, Method, Outcome, Request, Rights, topic_of};
+use milena_registry::{Access, Method, Outcome, Progress, Request, Rights, topic_of};
+use tokio::task::yield_now;
 
 use super::lock_for_parsing;
 
@@ -16,30 +17,31 @@ const MAX_ROUNDS: usize = 5;
 type Need = (AclOperation, AclResourceType, String);
 
 /// Handles a schema registry request by calling `response`, which gets a function that checks the requester's
-/// permissions. If `requester` is `None`, everything is allowed.
+/// permissions. If `requester` is `None`, everything is allowed. If `response` pauses, it is called again.
 pub async fn decide(
     node: &Node,
     requester: Option<&Requester>,
     request: &Request,
-    response: &(dyn Fn(Rights<'_>) -> Outcome + Sync),
+    response: &(dyn Fn(Rights<'_>, &mut Progress) -> Option<Outcome> + Sync),
 ) -> Outcome {
     let permissions = requester.map(|requester| requester.rights(&node.authorizer)).unwrap_or_default();
-    if permissions.is_unrestricted() {
-        let _turn = lock_for_parsing(request).await;
-        return response(&|_, _| true);
-    }
-    let mut round = 0;
+    let (mut round, mut progress) = (0, Progress::default());
     loop {
         let (outcome, mut denied) = {
             let _turn = lock_for_parsing(request).await;
             let denied = RefCell::<Vec<Need>>::default();
-            let outcome = response(&|access, subject| {
+            let is_allowed = |access, subject: Option<&str>| {
                 let (operation, kind, name) = need(access, subject);
-                let is_allowed = permissions.would_allow(operation, kind, name);
+                let is_allowed =
+                    permissions.is_unrestricted() || permissions.would_allow(operation, kind, name);
                 denied.borrow_mut().extend((!is_allowed).then(|| (operation, kind, name.to_owned())));
                 is_allowed
-            });
-            (outcome, denied.into_inner())
+            };
+            (response(&is_allowed, &mut progress), denied.into_inner())
+        };
+        let Some(outcome) = outcome else {
+            yield_now().await;
+            continue;
         };
         let last = denied.last().cloned();
         denied.retain(|(operation, kind, name)| permissions.needs_review(*operation, *kind, [name.as_str()]));

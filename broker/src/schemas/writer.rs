@@ -8,11 +8,11 @@ use bytes::Bytes;
 use milena_internal::schemas::{Request as SchemaRequest, Response as SchemaResponse};
 use milena_node::{peers::PeerRequestError, topics};
 use milena_records::BatchBuilder;
-use milena_registry::{Error, Outcome, Record, Reply, Request, TOPIC};
+use milena_registry::{Error, Outcome, Progress, Record, Reply, Request, TOPIC};
 use milena_replicas::{Partition, clock::now_ms, stalls::aside};
-use tokio::time::timeout;
+use tokio::{task::yield_now, time::timeout};
 
-use super::{SchemaSnapshot, Schemas, lock_for_parsing, source::Source, unavailable};
+use super::{SchemaSnapshot, Schemas, evaluate, lock_for_parsing, source::Source, unavailable};
 
 /// Timeout for acquiring the write lock. The same timeout applies separately to replicating the written
 /// records.
@@ -41,7 +41,7 @@ impl Schemas {
             return Err(Error::new(Error::NOT_PERMITTED, message));
         }
         if source.replica.is_some() {
-            return self.write_under_lock(request, Some((snapshot, outcome))).await;
+            return self.write_in_turns(request, Some((snapshot, outcome))).await;
         }
         let frame = Bytes::from(question.encode()).slice(4..);
         let frame =
@@ -66,14 +66,30 @@ impl Schemas {
 
     /// Evaluates a write request and commits its records, as the leader of `_schemas`.
     pub(super) async fn write_here(&self, request: &Request) -> Result<Reply, Error> {
-        self.write_under_lock(request, None).await
+        self.write_in_turns(request, None).await
     }
 
+    async fn write_in_turns(
+        &self,
+        request: &Request,
+        mut decided: Option<(&SchemaSnapshot, Outcome)>,
+    ) -> Result<Reply, Error> {
+        let mut progress = Progress::default();
+        loop {
+            match self.write_under_lock(request, decided.take(), &mut progress).await? {
+                Some(reply) => return Ok(reply),
+                None => yield_now().await,
+            }
+        }
+    }
+
+    /// Returns `None` if the evaluation needs another turn.
     async fn write_under_lock(
         &self,
         request: &Request,
         decided: Option<(&SchemaSnapshot, Outcome)>,
-    ) -> Result<Reply, Error> {
+        progress: &mut Progress,
+    ) -> Result<Option<Reply>, Error> {
         let turn = timeout(COMMIT_TIMEOUT, self.writing.lock()).await;
         let _turn = turn.map_err(|_| unavailable("timed out waiting for other writes to finish"))?;
         let now = self.catch_up().await?;
@@ -81,13 +97,14 @@ impl Schemas {
         let replica =
             source.and_then(|source| source.replica).ok_or_else(|| unavailable("its leader has changed"))?;
         let place = |snapshot: &SchemaSnapshot| (snapshot.topic, snapshot.leader_epoch, snapshot.end);
-        let Outcome { reply, records } = match decided {
-            Some((then, outcome)) if place(then) == place(&now) => outcome,
+        let outcome = match decided {
+            Some((then, outcome)) if place(then) == place(&now) => Some(outcome),
             _ => {
                 let _turn = lock_for_parsing(request).await;
-                aside(true, || milena_registry::answer(&now.registry, request, &|_, _| true))
+                aside(true, || evaluate(&now, request, &|_, _| true, progress))
             }
         };
+        let Some(Outcome { reply, records }) = outcome else { return Ok(None) };
         if !records.is_empty() {
             let batch = build_batch(&replica, &records)?;
             let produced = replica.append_behind(&batch, now.leader_epoch, now.end).map_err(unavailable)?;
@@ -99,7 +116,7 @@ impl Schemas {
             // next request refreshes them.
             let _ = self.catch_up().await;
         }
-        Ok(reply)
+        Ok(Some(reply))
     }
 }
 

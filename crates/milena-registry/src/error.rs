@@ -26,6 +26,8 @@ impl Error {
     pub const FORBIDDEN: u32 = 40301;
     /// The request, its response, or the stored schemas would exceed the memory limit.
     pub const MEMORY_LIMIT: u32 = 413;
+    /// Ends a turn of [`crate::answer_or_pause`]. No client receives this code.
+    pub(crate) const PAUSED: u32 = 0;
     pub(crate) const SUBJECT_NOT_FOUND: u32 = 40401;
     pub(crate) const VERSION_NOT_FOUND: u32 = 40402;
     pub(crate) const SCHEMA_NOT_FOUND: u32 = 40403;

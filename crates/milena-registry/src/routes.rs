@@ -5,11 +5,13 @@ mod read;
 mod register;
 mod settings;
 
+use std::cell::RefCell;
+
 use serde_json::{Value, json};
 
 use crate::{
     Method::{Delete, Get, Post, Put},
-    Record, Registry, Request,
+    Progress, Record, Registry, Request,
     config::Mode,
     definition::{LATEST, Version},
     error::{Error, Result},
@@ -60,6 +62,10 @@ impl Outcome {
         Outcome::text(body.into().to_string())
     }
 
+    fn error(error: Error) -> Outcome {
+        Outcome { reply: error.into(), records: Vec::new() }
+    }
+
     fn after(self, records: Vec<Record>) -> Outcome {
         Outcome { records, ..self }
     }
@@ -67,8 +73,25 @@ impl Outcome {
 
 /// Handles a request against the given state.
 pub fn answer(registry: &Registry, request: &Request, permissions: Rights<'_>) -> Outcome {
-    let call = Handler { registry, request, permissions };
-    call.route().unwrap_or_else(|error| Outcome { reply: error.into(), records: Vec::new() })
+    let progress = &mut Progress::default();
+    let call = Handler { registry, request, permissions, progress: progress.into(), should_pause: &|| false };
+    call.route().unwrap_or_else(Outcome::error)
+}
+
+/// Works like [`answer`], but calls `should_pause` between the comparisons of a compatibility check. Returns `None`
+/// if the request was paused. To continue it, call this function again with the same `progress`.
+pub fn answer_or_pause(
+    registry: &Registry,
+    request: &Request,
+    permissions: Rights<'_>,
+    progress: &mut Progress,
+    should_pause: &dyn Fn() -> bool,
+) -> Option<Outcome> {
+    let call = Handler { registry, request, permissions, progress: progress.into(), should_pause };
+    match call.route() {
+        Err(error) if error.code == Error::PAUSED => None,
+        result => Some(result.unwrap_or_else(Outcome::error)),
+    }
 }
 
 /// A request that is being handled.
@@ -76,6 +99,8 @@ struct Handler<'a> {
     registry: &'a Registry,
     request: &'a Request,
     permissions: Rights<'a>,
+    progress: RefCell<&'a mut Progress>,
+    should_pause: &'a dyn Fn() -> bool,
 }
 
 impl Handler<'_> {

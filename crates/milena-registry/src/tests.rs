@@ -560,3 +560,26 @@ fn schemas_are_listed_for_one_context() {
         );
     }
 }
+
+#[test]
+fn paused_check_continues_on_the_current_state() {
+    let request = Request::parse("POST", "/subjects/s/versions", avro("A").to_string().as_bytes()).unwrap();
+    for (line, body, status) in [
+        ("POST /subjects/other/versions", avro("x"), 200),
+        ("POST /subjects/s/versions", avro("x"), 409),
+        ("PUT /config/s", json!({"compatibility": "FULL_TRANSITIVE"}), 409),
+    ] {
+        let (mut server, mut progress) = (Server::default(), Progress::default());
+        for fields in ["Ab", "Ac", "AD"] {
+            server.send("POST /subjects/s/versions?force=true", &avro(fields));
+        }
+        server.send("PUT /config/s", &json!({"compatibility": "BACKWARD_TRANSITIVE"}));
+        let mut take_turn = |server: &Server| {
+            answer_or_pause(&server.registry, &request, &|_, _| true, &mut progress, &|| true)
+                .map(|it| it.reply.status)
+        };
+        assert_eq!([take_turn(&server), take_turn(&server)], [None, None]);
+        server.send(line, &body);
+        assert_eq!(take_turn(&server), Some(status), "{line}");
+    }
+}

@@ -1,5 +1,7 @@
 //! Encodes records, and produces them.
 
+use std::time::{Duration, Instant};
+
 use hyper::StatusCode;
 use jiff::Timestamp;
 use milena_admin::{Delivery, NewRecord, Writer, schemas::Part};
@@ -18,6 +20,8 @@ const RECORD_BYTES: usize = 1024;
 /// Limit on the memory of keys, values and headers, as a multiple of the size limit of a request. Short headers
 /// and a schema's defaults need more memory than their JSON.
 const MAX_GROWTH: usize = 2;
+/// Time after which encoding yields to other tasks and to a shutdown. A schema can make each record slow.
+const TURN: Duration = Duration::from_millis(10);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Mode {
@@ -46,7 +50,12 @@ pub async fn produce(
     let bytes_left = session.max_bytes * MAX_GROWTH;
     let mut encoder = RecordEncoder { access, topic, mode, keys, values, memory, bytes_left };
     let (mut records, mut outcomes) = (Vec::new(), Vec::new());
+    let mut turn_start = Instant::now();
     for text in texts {
+        if turn_start.elapsed() > TURN {
+            tokio::task::yield_now().await;
+            turn_start = Instant::now();
+        }
         match encoder.encode(outcomes.len() + 1, text, &writer).await {
             Ok((record, report)) => {
                 records.push(record);

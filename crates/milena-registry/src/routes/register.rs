@@ -11,6 +11,7 @@ use crate::{
     contract::{VERSION_PROPERTY, check_rules, merge, property, read_metadata, read_rules, without_version},
     definition::{Definition, LATEST, Version, invalid, missing_reference},
     error::{Error, Result},
+    progress::Check,
     record::Key,
     request::{list, number},
     subject::{self, ALL_CONTEXTS, DEFAULT_CONTEXT, context_of, is_context, qualify},
@@ -129,7 +130,7 @@ impl<'a> Handler<'a> {
             return self.require(Access::Configure, subject).map(|()| definition);
         }
         let live: Vec<_> = self.registry.versions(subject).iter().filter(|it| !it.is_deleted).collect();
-        let reasons = self.incompatibilities(&definition, &schema, config, live);
+        let reasons = self.incompatibilities(subject, &definition, &schema, config, live)?;
         if reasons.is_empty() {
             return Ok(definition);
         }
@@ -235,7 +236,7 @@ impl<'a> Handler<'a> {
         let checked = self.given_definition(subject).and_then(|given| {
             let mut definition = inherit(given, self.registry.version(subject, LATEST, false), &config);
             let schema = self.canonicalize_new(subject, &mut definition, &config)?;
-            Ok(self.incompatibilities(&definition, &schema, &config, earlier))
+            self.incompatibilities(subject, &definition, &schema, &config, earlier)
         });
         Ok(Outcome::json(match (checked, self.request.flag("verbose")) {
             (Ok(reasons), true) => json!({"is_compatible": reasons.is_empty(), "messages": reasons}),
@@ -376,11 +377,12 @@ impl<'a> Handler<'a> {
     /// compatible.
     fn incompatibilities(
         &self,
+        subject: &str,
         definition: &Definition,
         schema: &Schema,
         config: &Config,
         mut earlier: Vec<&Arc<Version>>,
-    ) -> Vec<String> {
+    ) -> Result<Vec<String>> {
         let level = config.level();
         if let Some(group) = config.text("compatibilityGroup") {
             let own = property(definition.metadata.as_ref(), group);
@@ -393,8 +395,21 @@ impl<'a> Handler<'a> {
         };
         let is_lenient = config.text("compatibilityPolicy") == Some("LENIENT");
         let compare = if is_lenient { find_lenient_incompatibilities } else { find_incompatibilities };
+        let referenced = definition.references.iter().filter_map(|to| {
+            self.registry.version(&qualify(context_of(subject), &to.subject), to.version, true)
+        });
+        let guids = referenced.map(|version| version.guid).chain([definition.guid()]).collect();
+        let mut progress = self.progress.borrow_mut();
+        let passed = progress.resume(Check { guids, level, is_lenient });
+        let passed_before = passed.len();
         // Parse one version at a time, newest first, because a subject may have thousands.
         for version in earlier.into_iter().rev().take(count) {
+            if passed.contains(&version.guid) {
+                continue;
+            }
+            if passed.len() > passed_before && (self.should_pause)() {
+                return Err(Error::new(Error::PAUSED, "The compatibility check is paused"));
+            }
             let mut reasons = match version.parse(self.registry) {
                 Ok(old) => compare(level, schema, &[(version.number, &old)]),
                 Err(error) => {
@@ -403,10 +418,11 @@ impl<'a> Handler<'a> {
             };
             if !reasons.is_empty() {
                 reasons.push(format!("{{validateFields: 'false', compatibility: '{}'}}", level.name()));
-                return reasons;
+                return Ok(reasons);
             }
+            passed.insert(version.guid);
         }
-        Vec::new()
+        Ok(Vec::new())
     }
 }
 

@@ -17,7 +17,7 @@ mod session;
 
 pub use backlog::Backlog;
 pub use cache::{CacheLimits, CachedSession, SessionCache, next_epoch};
-pub use entry::{FetchParams, PartitionParams, SentOffsets, TopicKey};
+pub use entry::{EmptyBatches, FetchParams, PartitionParams, SentOffsets, TopicKey};
 pub use nearby::Nearby;
 pub use previous::PreviousFetch;
 pub use session::{PartitionResponse, Session};

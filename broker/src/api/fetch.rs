@@ -1,20 +1,22 @@
-//! Fetch: returns record batches as they are stored in the log. A request waits for appends until it has
+//! Fetch: returns record batches from the log. A request waits for appends until it has
 //! `min_bytes`, or until appends cannot add to its response.
 
 mod ingress;
 mod request;
 mod response;
 
+use std::time::Duration;
+
 use kafka_protocol::{ResponseError, messages::FetchRequest};
 use milena_auth::acl::{AclOperation, AclResourceType};
 use milena_net::{Limits, QueuedResponse};
 use milena_node::{memory, peers::Peers};
 use milena_protocol::FetchResponseData;
-use milena_replicas::{MOST_IN_MEMORY, Reach};
-use tokio::time::{Instant, timeout_at};
+use milena_replicas::{Fetched, MOST_IN_MEMORY, Reach};
+use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::{Call, request_wait, throttle::FetchQuota};
-use crate::fetch::{FetchParams, Nearby, SessionCache};
+use crate::fetch::{EmptyBatches, FetchParams, Nearby, SessionCache};
 use request::{Attempt, Fetch};
 use response::ResponseBuilder;
 
@@ -26,6 +28,12 @@ const SESSIONS: i16 = 7;
 const LIMITED: i16 = 3;
 /// First version in which consumers send their rack and may fetch from followers (KIP-392).
 const RACKS: i16 = 11;
+/// The version that kafka-go's `Reader` uses.
+const KAFKA_GO_VERSION: i16 = 10;
+/// Time by which kafka-go's deadline can exceed the wait in its request, which is rounded down.
+const KAFKA_GO_DEADLINE_MARGIN: Duration = Duration::from_millis(2);
+/// Start of the client ID of Milena's mirrors. Early releases send no other sign.
+const MIRROR_CLIENT_ID: &str = "milena-mirror-";
 
 /// Maximum record bytes that a response reads into memory while the memory budget for responses is full.
 const LOW_MEMORY_RESPONSE_BYTES: usize = 16 * 1024;
@@ -66,6 +74,7 @@ async fn respond_by_deadline(
     let bucket_deadline =
         call.node.object_storage.get().map_or(began, |_| began + call.node.config().remote_fetch_wait);
     let mailbox = fetch.mailbox();
+    let delays_empty_batch = params.empty_batches == EmptyBatches::AfterRecords;
     loop {
         let view = call.node.view();
         params.permissions = call.current_permissions();
@@ -78,6 +87,9 @@ async fn respond_by_deadline(
         let now = Instant::now();
         let is_late = now >= deadline;
         params.waits_for_bucket = now < bucket_deadline;
+        if delays_empty_batch && is_late {
+            params.empty_batches = EmptyBatches::Needed;
+        }
         let mut responses = match fetch.try_read(&view, &params, quota.as_ref(), is_late)? {
             Attempt::Ready(responses) => {
                 if let Some(quota) = &quota {
@@ -96,6 +108,9 @@ async fn respond_by_deadline(
                 continue;
             }
         };
+        if delays_empty_batch && responses.iter().flat_map(|it| &it.outcome).any(Fetched::is_empty_batch) {
+            sleep_until(deadline + KAFKA_GO_DEADLINE_MARGIN).await;
+        }
         if responses.iter().any(|response| response.outcome.is_err()) {
             Box::pin(ingress::check_errors(call, peers, &view, &mut responses)).await;
         }
@@ -136,6 +151,15 @@ async fn reserve_memory<'a>(limits: &'a Limits, params: &mut FetchParams) -> Opt
     Some(reserved)
 }
 
+/// Returns whether the request looks like kafka-go's. That client starts again at offset 1 if it gets only a batch
+/// without records before its wait has ended.
+fn may_be_kafka_go(version: i16, request: &FetchRequest) -> bool {
+    version == KAFKA_GO_VERSION
+        && request.min_bytes > 0
+        && request.session_epoch < 0
+        && matches!(request.topics.as_slice(), [topic] if topic.partitions.len() == 1)
+}
+
 fn fetch_params(call: &Call, request: &FetchRequest, quota: Option<&FetchQuota<'_>>) -> FetchParams {
     let memory_bytes = memory::budgets().answer_bytes();
     let mut limit = call.node.config().fetch_max_bytes.min(quota.map_or(usize::MAX, FetchQuota::max_bytes));
@@ -153,6 +177,16 @@ fn fetch_params(call: &Call, request: &FetchRequest, quota: Option<&FetchQuota<'
     let nearby =
         any_replica.then(|| Nearby::of(&call.node, &call.requester.peer, &request.rack_id)).flatten();
     let permissions = call.permissions.clone();
+    let verifies = request.unknown_tagged_fields.contains_key(&milena_admin::VERIFIED_FETCH_TAG);
+    let is_mirror =
+        verifies || call.head.client_id.as_deref().is_some_and(|id| id.starts_with(MIRROR_CLIENT_ID));
+    let empty_batches = if is_mirror {
+        EmptyBatches::All
+    } else if may_be_kafka_go(call.head.api_version, request) {
+        EmptyBatches::AfterRecords
+    } else {
+        EmptyBatches::Needed
+    };
     FetchParams {
         version: call.head.api_version,
         reach,
@@ -162,7 +196,8 @@ fn fetch_params(call: &Call, request: &FetchRequest, quota: Option<&FetchQuota<'
         any_replica,
         nearby,
         waits_for_bucket: false,
-        verifies: request.unknown_tagged_fields.contains_key(&milena_admin::VERIFIED_FETCH_TAG),
+        verifies,
+        empty_batches,
         permissions,
     }
 }

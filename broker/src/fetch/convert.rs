@@ -4,18 +4,18 @@ use bytes::Bytes;
 use milena_isolation::compute;
 use milena_protocol::Records;
 use milena_records::{Batches, MessageFormat, down_convert};
-use milena_replicas::{FetchFrom, Fetched, Partition, PartitionError, ReadLimits};
+use milena_replicas::{FetchFrom, Fetched, Partition, PartitionError, ReadLimits, SkipBudget};
 
 /// First Fetch version that supports message format 1. Earlier versions support only format 0.
 const MAGIC_1: i16 = 2;
 /// First Fetch version that supports record batches (message format 2).
-const MAGIC_2: i16 = 4;
+pub const MAGIC_2: i16 = 4;
 /// Maximum decompressed size of the batches in one conversion.
 const MAX_DECOMPRESSED_BYTES: usize = 100 * 1024 * 1024;
 /// Size of the batches, in bytes, above which a conversion takes too long for a request thread.
 const LONG_CONVERSION_BYTES: usize = 16 << 10;
 
-/// Reads records in the format that `version` supports.
+/// Reads records in the legacy format that `version` supports.
 ///
 /// Conversion can leave nothing, if the batches have only control records or records below the fetch offset.
 /// The next batches are then read, because the client would otherwise fetch the same offset forever.
@@ -27,11 +27,9 @@ pub fn fetch(
     replica: &Partition,
     from: FetchFrom,
     limits: ReadLimits,
+    budget: &mut SkipBudget,
 ) -> Result<Fetched, PartitionError> {
     let index = replica.index;
-    if version >= MAGIC_2 {
-        return replica.fetch(from, limits);
-    }
     let format = if version >= MAGIC_1 { MessageFormat::V1 } else { MessageFormat::V0 };
     let mut next = from;
     loop {
@@ -47,6 +45,10 @@ pub fn fetch(
             return Ok(fetched);
         }
         next.offset = next_offset(index, &batches)?;
+        match replica.skip_empty_batches(next, fetched.end, budget) {
+            Some(offset) => next.offset = offset,
+            None => return Ok(Fetched { records: Records::NONE, ..fetched }),
+        }
     }
 }
 

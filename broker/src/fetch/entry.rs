@@ -5,8 +5,10 @@ use std::sync::{Arc, Weak};
 use kafka_protocol::ResponseError;
 use milena_auth::acl::{AclOperation, AclResourceType};
 use milena_node::auth::authorization::Permissions;
+use milena_protocol::Records;
 use milena_replicas::{
-    FetchFrom, Fetched, HighWatermarkReader, Mailbox, Partition, PartitionError, Reach, ReadLimits, View,
+    FetchFrom, Fetched, HighWatermarkReader, Mailbox, Partition, PartitionError, Reach, ReadLimits,
+    SkipBudget, View,
 };
 use uuid::Uuid;
 
@@ -44,6 +46,17 @@ pub struct PartitionParams {
     pub last_fetched_epoch: i32,
 }
 
+/// Which batches without records a client gets.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum EmptyBatches {
+    /// All of them. A mirror needs the producers' sequence numbers that they hold.
+    All,
+    /// Only those that a consumer needs to advance.
+    Needed,
+    /// Like `Needed`, but never as the only batch.
+    AfterRecords,
+}
+
 /// The request's parameters for all partitions.
 #[derive(Clone, Debug)]
 pub struct FetchParams {
@@ -66,6 +79,8 @@ pub struct FetchParams {
     pub waits_for_bucket: bool,
     /// Whether the client is a mirror, which must not copy damage (safety rule 26).
     pub verifies: bool,
+    /// Which batches without records the client gets.
+    pub empty_batches: EmptyBatches,
     /// The client's permissions.
     pub permissions: Permissions,
 }
@@ -189,11 +204,12 @@ impl Entry {
         view: &View,
         params: &FetchParams,
         limits: ReadLimits,
+        budget: &mut SkipBudget,
         watch: Watch<'_>,
     ) -> Outcome {
         self.check_permissions(view, &params.permissions)?;
         let replica = self.watched_replica(view, watch)?;
-        match (self.read_replica(view, &replica, params, limits), &params.nearby) {
+        match (self.read_replica(view, &replica, params, limits, budget), &params.nearby) {
             (Err(error), Some(nearby)) if error.code == ResponseError::NotLeaderOrFollower => {
                 nearby.redirect_to_leader(&replica, self.from(params)).ok_or(error)
             }
@@ -207,6 +223,7 @@ impl Entry {
         replica: &Partition,
         params: &FetchParams,
         limits: ReadLimits,
+        budget: &mut SkipBudget,
     ) -> Outcome {
         let from = self.from(params);
         if let Some(nearby) = &params.nearby
@@ -219,13 +236,25 @@ impl Entry {
         if self.may_be_ingress {
             replica.check_in_sync()?;
         }
-        let found = match convert::fetch(params.version, replica, from, limits) {
+        let found = if params.version < convert::MAGIC_2 {
+            convert::fetch(params.version, replica, from, limits, budget)
+        } else if params.empty_batches == EmptyBatches::All {
+            replica
+                .fetch(from, limits)
+                .and_then(|found| Ok(Fetched { aborted: replica.aborted(from, &found)?, ..found }))
+        } else {
+            replica.fetch_for_consumer(from, limits, budget)
+        };
+        let mut found = match found {
             Err(error) if params.any_replica && !params.verifies => {
                 let other = replica.undamaged_replica(from.offset)?.ok_or(error)?;
                 return Ok(Fetched { nearer: Some(other), ..replica.check_fetch(from)? });
             }
             found => found?,
         };
+        if params.empty_batches == EmptyBatches::AfterRecords && found.is_empty_batch() {
+            found.records = Records::NONE;
+        }
         if params.verifies
             && !found.records.is_empty()
             && from.offset < replica.reader().active_segment().base_offset
@@ -235,8 +264,7 @@ impl Entry {
         if let Some(nearby) = &params.nearby {
             nearby.count(replica, found.records.len());
         }
-        let aborted = replica.aborted(from, &found)?;
-        Ok(Fetched { aborted, ..found })
+        Ok(found)
     }
 
     /// Returns what a read would find. Unless `exact` is set, any record is urgent and is not measured.

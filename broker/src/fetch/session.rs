@@ -10,7 +10,7 @@ use std::{
 use kafka_protocol::ResponseError::{TopicAuthorizationFailed, UnknownTopicId, UnknownTopicOrPartition};
 use milena_node::auth::authorization::{Permissions, PermissionsVersion};
 use milena_protocol::Records;
-use milena_replicas::{MOST_IN_MEMORY, Mailbox, Partition, Reach, ReadLimits, View};
+use milena_replicas::{MOST_IN_MEMORY, Mailbox, Partition, Reach, ReadLimits, SkipBudget, View};
 
 use super::{
     backlog::{Available, Backlog},
@@ -207,6 +207,7 @@ impl Session {
         let mut round = Round::default();
         let mut left = params.max_bytes;
         let mut in_memory = 0;
+        let mut budget = SkipBudget::default();
         for number in self.queue.iter().copied() {
             if left == 0 && round.bytes > 0 && !self.is_full_fetch() {
                 break;
@@ -223,7 +224,8 @@ impl Session {
                 in_memory: MOST_IN_MEMORY.min(params.memory_bytes).saturating_sub(in_memory),
             };
             let watch = Watch { mailbox: &self.mailbox, slot: number };
-            let outcome = entry.read(view, params, limits, watch);
+            budget.memory_bytes = params.memory_bytes.saturating_sub(in_memory);
+            let outcome = entry.read(view, params, limits, &mut budget, watch);
             let bytes = outcome.as_ref().map_or(0, |found| found.records.len());
             if outcome.as_ref().is_ok_and(|found| !matches!(found.records, Records::File(_))) {
                 in_memory += bytes;

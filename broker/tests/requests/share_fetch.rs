@@ -104,7 +104,7 @@ fn share_fetch_skips_emptied_batches_and_compaction_gaps() {
         let records = fetch(NAME, 0, 0, &|| process.connect()).records.unwrap_or_default();
         let headers = Batches::new(&records).take(2).map(|batch| batch.unwrap().header);
         let batches: Vec<_> = headers.map(|header| (header.base_offset, header.record_count)).collect();
-        if batches == [(0, 0), (20, 10)] { Ok(()) } else { Err(batches) }
+        if batches == [(20, 10), (30, 1)] { Ok(()) } else { Err(batches) }
     });
     // The first fetch's record limit ends inside the offset gap that compaction left.
     assert_eq!(acquire(&process, topic_id, 15, 12), (20..32).collect::<Vec<_>>());

@@ -24,6 +24,7 @@ use super::{
     PartitionError, Traffic, Waiter,
     active::TrackedReplica,
     damage::Repairs,
+    empty_batches::EmptyRuns,
     follower_slots::{FollowerSlot, FollowerSlots},
     leadership::LeadershipEpochs,
     log_start,
@@ -80,6 +81,8 @@ pub struct Partition {
     pub(super) error_logged_at_ms: AtomicI64,
     /// The progress of repairs of the log.
     pub(super) repairs: Mutex<Repairs>,
+    /// The runs of batches without records that consumers have recently read.
+    pub(super) empty_runs: Mutex<EmptyRuns>,
     pub(super) waiters: Waiters,
     /// Requests that wait for a flush.
     pub(super) flush_waiters: Waiters,
@@ -148,6 +151,7 @@ impl Partition {
             leadership: LeadershipEpochs::default(),
             error_logged_at_ms: AtomicI64::new(0),
             repairs: Mutex::default(),
+            empty_runs: Mutex::default(),
             waiters: Waiters::default(),
             followers: FollowerSlots::default(),
             isr_queued: AtomicBool::new(false),
@@ -360,6 +364,8 @@ impl Partition {
             self.hold_log(&new);
         }
         self.reader.store(Arc::new(new.reader()));
+        // The new log counts its rewrites from 0.
+        *self.empty_runs.lock() = EmptyRuns::default();
         let old = std::mem::replace(log, new);
         drop(guard);
         // The new log is fully flushed.

@@ -8,7 +8,11 @@ use milena_replication::Leader;
 use milena_storage::{FileSlice, LogReader, StorageError, TimestampOffset, producer::ActiveProducer};
 
 use super::{Partition, PartitionError};
-use crate::{clock, stalls::watched};
+use crate::{
+    clock,
+    empty_batches::{Filter, is_empty_batch},
+    stalls::watched,
+};
 
 /// Size in bytes up to which records are always read into memory, because a copy is cheaper than sending from
 /// the file.
@@ -80,6 +84,11 @@ pub struct Fetched {
 }
 
 impl Fetched {
+    /// Returns whether the result is a single batch without records.
+    pub fn is_empty_batch(&self) -> bool {
+        matches!(&self.records, Records::Memory(bytes) if is_empty_batch(bytes))
+    }
+
     /// Returns whether the response should be sent without waiting for more records.
     pub fn is_urgent(&self) -> bool {
         self.diverging.is_some() || self.nearer.is_some() || (self.is_from_bucket && !self.records.is_empty())
@@ -144,8 +153,18 @@ impl Partition {
     /// # Errors
     /// OFFSET_OUT_OF_RANGE, NOT_LEADER_OR_FOLLOWER, or a wrong leader epoch.
     pub fn fetch(&self, from: FetchFrom, limits: ReadLimits) -> Result<Fetched, PartitionError> {
-        self.fetch_from_tiers(from, limits, |from| {
-            self.fetch_with(from, limits, |end| watched(|| self.locate(from.offset, end, limits)))
+        self.read_batches(from, limits, None).inspect(|found| self.traffic.count_fetched(found.records.len()))
+    }
+
+    /// Like [`Partition::fetch`], but counts no traffic. The result is prepared for `filter`, if there is one.
+    pub(super) fn read_batches(
+        &self,
+        from: FetchFrom,
+        limits: ReadLimits,
+        filter: Option<Filter>,
+    ) -> Result<Fetched, PartitionError> {
+        self.fetch_from_tiers(from, limits, filter, |from| {
+            self.fetch_with(from, limits, |end| watched(|| self.locate(from.offset, end, limits, filter)))
         })
     }
 
@@ -158,11 +177,13 @@ impl Partition {
         from: FetchFrom,
         limits: ReadLimits,
     ) -> Result<(Fetched, Bytes), PartitionError> {
-        let found = self.fetch_from_tiers(from, ReadLimits { in_memory: usize::MAX, ..limits }, |from| {
-            self.fetch_with(from, limits, |end| {
-                watched(|| self.read_log(from.offset, end, limits)).map(Records::Memory)
-            })
-        })?;
+        let found =
+            self.fetch_from_tiers(from, ReadLimits { in_memory: usize::MAX, ..limits }, None, |from| {
+                self.fetch_with(from, limits, |end| {
+                    watched(|| self.read_log(from.offset, end, limits)).map(Records::Memory)
+                })
+            })?;
+        self.traffic.count_fetched(found.records.len());
         let bytes = match &found.records {
             Records::Memory(bytes) => bytes.clone(),
             Records::File(_) => Bytes::new(),
@@ -183,34 +204,37 @@ impl Partition {
         }
         if from.offset < found.end {
             found.records = read(found.end)?;
-            self.traffic.count_fetched(found.records.len());
         }
         Ok(found)
     }
 
-    fn locate(&self, offset: i64, up_to: i64, limits: ReadLimits) -> Result<Records, PartitionError> {
+    fn locate(
+        &self,
+        offset: i64,
+        up_to: i64,
+        limits: ReadLimits,
+        filter: Option<Filter>,
+    ) -> Result<Records, PartitionError> {
         if limits.in_memory >= LogReader::MAX_TAIL_BYTES
             && let Some((bytes, _)) = self.reader().read_tail(offset, limits.max_bytes, up_to)
         {
             return Ok(Records::Memory(bytes));
         }
-        let locate = |reader: &LogReader| reader.locate(offset, limits.max_bytes, up_to, limits.whole_batch);
+        let locate =
+            |reader: &LogReader| reader.locate_with_hint(offset, limits.max_bytes, up_to, limits.whole_batch);
         let located = match locate(&self.reader()) {
             // The log has just moved to another directory. The new reader has the same records.
             Err(StorageError::Deleted { .. }) => locate(&self.reader()),
             found => found,
         };
-        let Some(slice) = located.map_err(|error| self.storage_error(&error))? else {
+        let Some((slice, may_have_empty)) = located.map_err(|error| self.storage_error(&error))? else {
             return Ok(Records::NONE);
         };
         self.check_read(offset..slice.next_offset, slice.len, up_to)?;
-        if slice.len > limits.in_memory.max(ALWAYS_IN_MEMORY) {
-            return Ok(file_backed_records(slice));
-        }
-        match slice.read() {
-            Ok(Some(bytes)) => Ok(Records::Memory(bytes)),
+        match records_of(slice, limits.in_memory, filter.filter(|_| may_have_empty), up_to) {
+            Some(records) => Ok(records),
             // The log was truncated or is corrupt. A validating read tells which.
-            Ok(None) | Err(_) => self.read_log(offset, up_to, limits).map(Records::Memory),
+            None => self.read_log(offset, up_to, limits).map(Records::Memory),
         }
     }
 
@@ -509,6 +533,23 @@ impl Partition {
     pub fn active_producers(&self) -> Result<Vec<ActiveProducer>, PartitionError> {
         self.check_leads()?;
         self.with_log(|log| log.producers().active().collect()).ok_or_else(|| self.not_leader())
+    }
+}
+
+/// Returns the batches in `slice`, in memory if they have at most `in_memory` bytes. Returns `None` if they
+/// cannot be read.
+pub(super) fn records_of(
+    slice: FileSlice,
+    in_memory: usize,
+    filter: Option<Filter>,
+    up_to: i64,
+) -> Option<Records> {
+    if slice.len <= in_memory.max(ALWAYS_IN_MEMORY) {
+        return slice.read().ok()?.map(Records::Memory);
+    }
+    match filter {
+        Some(filter) => filter.prepare(slice, up_to),
+        None => Some(file_backed_records(slice)),
     }
 }
 

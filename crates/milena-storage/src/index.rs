@@ -40,6 +40,8 @@ pub(crate) struct SegmentIndex {
     pub(crate) max_timestamp: IndexedTimestamp,
     /// Bytes appended since the last entry.
     pub(crate) since_entry: u64,
+    /// Position of the first batch without records that an `IndexBuilder` added. The index files do not store it.
+    pub(crate) first_empty: Option<u64>,
 }
 
 impl SegmentIndex {
@@ -50,6 +52,7 @@ impl SegmentIndex {
             times: IndexTable::new(),
             max_timestamp: IndexedTimestamp::NONE,
             since_entry: 0,
+            first_empty: None,
         }
     }
 
@@ -82,7 +85,7 @@ impl SegmentIndex {
             return Ok(None);
         }
         let max_timestamp = times.last().map_or(IndexedTimestamp::NONE, TimeEntry::indexed_timestamp);
-        Ok(Some(SegmentIndex { offsets, times, max_timestamp, since_entry: 0 }))
+        Ok(Some(SegmentIndex { offsets, times, max_timestamp, since_entry: 0, first_empty: None }))
     }
 
     /// Updates the indexes for an appended batch, like Kafka's `LogSegment.append`.

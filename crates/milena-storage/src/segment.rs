@@ -63,6 +63,8 @@ pub(crate) struct Segment {
     pub(crate) growth: u64,
     /// Number of leading bytes that this process has written or whose checksums it has verified.
     verified: AtomicU64,
+    /// Lower bound of the positions of the written or verified batches that have no records.
+    first_empty: AtomicU64,
     /// The `.log` file. Opened on first use and closed when it is idle or too many files are open.
     file: Arc<Handle>,
     /// The source of the batches if they are not in the log's directory.
@@ -132,6 +134,9 @@ impl Segment {
             size: AtomicU64::new(size),
             growth: 0,
             verified: AtomicU64::new(0),
+            first_empty: AtomicU64::new(
+                index.as_ref().and_then(|index| index.first_empty).unwrap_or(u64::MAX),
+            ),
             file: Handle::new(&OPEN_FILES),
             remote: None,
             used: AtomicBool::new(true),
@@ -210,6 +215,16 @@ impl Segment {
         if from <= self.verified() {
             self.verified.fetch_max(to.min(self.size()), Ordering::AcqRel);
         }
+    }
+
+    /// Records that the batch at `position` has no records. Call this before it counts as verified.
+    pub(crate) fn note_empty_batch(&self, position: u64) {
+        self.first_empty.fetch_min(position, Ordering::AcqRel);
+    }
+
+    /// Returns whether a verified batch before `position` may have no records.
+    pub(crate) fn has_empty_batch_before(&self, position: u64) -> bool {
+        self.first_empty.load(Ordering::Acquire) < position
     }
 
     /// Returns the source from which batches are read.

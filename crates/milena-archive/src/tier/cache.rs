@@ -13,7 +13,7 @@ use std::{
     time::Duration,
 };
 
-use milena_records::Batches;
+use milena_records::{Batches, HEADER_LEN};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -246,6 +246,7 @@ impl<K: Copy + Eq + Hash, V> State<K, V> {
 pub(super) struct CachedChunk {
     pub(super) file: Arc<File>,
     runs: Vec<Run>,
+    has_empty_batches: bool,
 }
 
 /// An entry in a cached chunk's in-memory index. It covers one batch, or several small adjacent batches.
@@ -256,6 +257,8 @@ struct Run {
     /// The Kafka offset that follows the last batch of this index entry.
     end: i64,
     is_one_batch: bool,
+    /// Whether compaction has removed records from the first batch.
+    is_compacted: bool,
 }
 
 /// The location of consecutive batches in the file of a [`CachedChunk`].
@@ -263,6 +266,8 @@ pub(super) struct Span {
     pub(super) bytes: Range<usize>,
     /// The Kafka offset that follows the last batch in `bytes`.
     pub(super) end: i64,
+    /// Whether one of the batches may have no record at the requested offsets.
+    pub(super) may_have_empty: bool,
 }
 
 impl CachedChunk {
@@ -271,7 +276,9 @@ impl CachedChunk {
     pub(super) fn write(dirs: &[PathBuf], batches: &[u8]) -> io::Result<CachedChunk> {
         let file = Arc::new(write_temporary(dirs, batches)?);
         let mut runs: Vec<Run> = Vec::new();
+        let mut has_empty_batches = false;
         for batch in each_batch(batches, 0) {
+            has_empty_batches |= batch.bytes == HEADER_LEN;
             match runs.last_mut() {
                 Some(last) if last.bytes + batch.bytes <= INDEX_INTERVAL_BYTES => {
                     *last =
@@ -280,7 +287,7 @@ impl CachedChunk {
                 _ => runs.push(batch),
             }
         }
-        Ok(CachedChunk { file, runs })
+        Ok(CachedChunk { file, runs, has_empty_batches })
     }
 
     /// Locates whole batches within `offsets` and `max_bytes`, starting with the one that contains
@@ -303,9 +310,12 @@ impl CachedChunk {
         let fitting = self.runs.partition_point(fits);
         let before = fitting.checked_sub(1).and_then(|at| self.runs.get(at)).copied();
         let last = self.batches_of(fitting)?.into_iter().take_while(fits).last().or(before);
+        let may_have_empty = self.has_empty_batches || first.is_compacted;
         Ok(Some(match last.filter(|last| last.end >= first.end) {
-            Some(last) => Span { bytes: first.position..last.position + last.bytes, end: last.end },
-            None => Span { bytes: 0..0, end: offsets.start },
+            Some(last) => {
+                Span { bytes: first.position..last.position + last.bytes, end: last.end, may_have_empty }
+            }
+            None => Span { bytes: 0..0, end: offsets.start, may_have_empty },
         }))
     }
 
@@ -326,7 +336,8 @@ fn each_batch(batches: &[u8], mut next: usize) -> impl Iterator<Item = Run> {
     Batches::new(batches).map_while(Result::ok).map(move |batch| {
         let (position, bytes) = (next, batch.bytes.len());
         next += bytes;
-        Run { position, bytes, end: batch.header.next_offset(), is_one_batch: true }
+        let is_compacted = batch.header.record_count <= batch.header.last_offset_delta;
+        Run { position, bytes, end: batch.header.next_offset(), is_one_batch: true, is_compacted }
     })
 }
 

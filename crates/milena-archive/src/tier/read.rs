@@ -71,16 +71,30 @@ impl ArchivedLog {
     /// # Errors
     /// An object is missing or damaged, or the cache cannot be used.
     pub fn locate(self: &Arc<Self>, manifest: &Manifest, wanted: ReadRequest) -> Result<Located, TierError> {
+        self.locate_with_hint(manifest, wanted).map(|(located, _)| located)
+    }
+
+    /// Like [`ArchivedLog::locate`], and also returns whether one of the batches may have no record at or after
+    /// the requested offset.
+    ///
+    /// # Errors
+    /// Same as [`ArchivedLog::locate`].
+    pub fn locate_with_hint(
+        self: &Arc<Self>,
+        manifest: &Manifest,
+        wanted: ReadRequest,
+    ) -> Result<(Located, bool), TierError> {
+        const LATER: (Located, bool) = (Located::Later, false);
         let mut next = wanted.offset;
         loop {
-            let Poll::Ready(found) = self.find_segment(manifest, next)? else { return Ok(Located::Later) };
-            let Some(segment) = &found else { return Ok(Located::Beyond) };
+            let Poll::Ready(found) = self.find_segment(manifest, next)? else { return Ok(LATER) };
+            let Some(segment) = &found else { return Ok((Located::Beyond, false)) };
             next = segment.end;
             if segment.start >= wanted.up_to {
-                return Ok(Located::Later);
+                return Ok(LATER);
             }
             let object = self.archive.object(self.folder, manifest, segment)?;
-            let Some(index) = self.find_index(&object)? else { return Ok(Located::Later) };
+            let Some(index) = self.find_index(&object)? else { return Ok(LATER) };
             let Some((chunk, later)) = object.chunks(&index, wanted.offset).split_first() else { continue };
             let cached = match self.archive.chunks.find((segment.id, chunk.position), chunk.bytes.into()) {
                 Lookup::Here(cached, is_first_read) => {
@@ -90,10 +104,10 @@ impl ArchivedLog {
                     cached
                 }
                 Lookup::Failed(error) => return Err(error),
-                Lookup::Loading => return Ok(Located::Later),
+                Lookup::Loading => return Ok(LATER),
                 Lookup::ToLoad => {
                     self.load_chunk(object, *chunk);
-                    return Ok(Located::Later);
+                    return Ok(LATER);
                 }
             };
             let offsets = wanted.offset.max(segment.start)..wanted.up_to.min(segment.end);
@@ -104,7 +118,7 @@ impl ArchivedLog {
                 // This segment has no records from the requested offset on, because compaction removed them.
                 // Try the next segment.
                 None if segment.end <= wanted.up_to => continue,
-                _ => return Ok(Located::Later),
+                _ => return Ok(LATER),
             };
             if span.end >= chunk.end {
                 self.archive.chunks.note_read_to_end((segment.id, chunk.position));
@@ -122,10 +136,8 @@ impl ArchivedLog {
                 changes: NEVER_TRUNCATED.clone(),
                 seen: 0,
             };
-            return Ok(Located::Records(
-                slice,
-                among.map(|one| (one.producer_id, one.first_offset)).collect(),
-            ));
+            let aborted = among.map(|one| (one.producer_id, one.first_offset)).collect();
+            return Ok((Located::Records(slice, aborted), span.may_have_empty));
         }
     }
 

@@ -4,13 +4,10 @@
 
 use kafka_protocol::ResponseError;
 use milena_archive::tier::{Located, ReadRequest, TierError};
-use milena_protocol::Records;
-use milena_storage::FileSlice;
 
 use crate::{
-    FetchFrom, Fetched, FoundOffset, Partition, PartitionError, Reach, ReadLimits,
-    read::{ALWAYS_IN_MEMORY, file_backed_records},
-    stalls::watched,
+    FetchFrom, Fetched, FoundOffset, Partition, PartitionError, Reach, ReadLimits, empty_batches::Filter,
+    read::records_of, stalls::watched,
 };
 
 impl Partition {
@@ -32,6 +29,7 @@ impl Partition {
         &self,
         mut from: FetchFrom,
         limits: ReadLimits,
+        filter: Option<Filter>,
         from_disk: impl Fn(FetchFrom) -> Result<Fetched, PartitionError>,
     ) -> Result<Fetched, PartitionError> {
         let Some(archived) = self.archived() else {
@@ -65,27 +63,24 @@ impl Partition {
             }
             let ReadLimits { max_bytes, whole_batch, .. } = limits;
             let wanted = ReadRequest { offset: from.offset, up_to: found.end, max_bytes, whole_batch };
-            match watched(|| archived.locate(&manifest, wanted)).map_err(|error| self.tier_error(&error))? {
+            let (located, may_have_empty) = watched(|| archived.locate_with_hint(&manifest, wanted))
+                .map_err(|error| self.tier_error(&error))?;
+            match located {
                 Located::Later => return Ok(found),
                 Located::Beyond => from.offset = local_start,
                 Located::Records(slice, aborted) => {
-                    self.traffic.count_fetched(slice.len);
                     let aborted = if from.reach == Reach::LastStableOffset { aborted } else { Vec::new() };
-                    return Ok(Fetched { records: self.cached(slice, limits)?, aborted, ..found });
+                    // Cached batches are sent from the file, unless they are small or need conversion.
+                    let in_memory = if limits.in_memory == usize::MAX { usize::MAX } else { 0 };
+                    let filter = filter.filter(|_| may_have_empty);
+                    let records = watched(|| records_of(slice, in_memory, filter, found.end));
+                    let message = "failed to read the cache of tiered records";
+                    let records =
+                        records.ok_or_else(|| self.error(ResponseError::KafkaStorageError, message))?;
+                    return Ok(Fetched { records, aborted, ..found });
                 }
             }
         }
-    }
-
-    /// Returns batches from the local cache of the bucket. They are sent from the file unless they are small
-    /// or need conversion.
-    fn cached(&self, slice: FileSlice, limits: ReadLimits) -> Result<Records, PartitionError> {
-        if slice.len > ALWAYS_IN_MEMORY && limits.in_memory < usize::MAX {
-            return Ok(file_backed_records(slice));
-        }
-        let unreadable =
-            || self.error(ResponseError::KafkaStorageError, "failed to read the cache of tiered records");
-        watched(|| slice.read()).ok().flatten().map(Records::Memory).ok_or_else(unreadable)
     }
 
     fn tier_error(&self, error: &TierError) -> PartitionError {

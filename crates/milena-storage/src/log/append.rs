@@ -369,6 +369,9 @@ impl Log {
         if let Some(dir) = self.shared.parent_dir() {
             dir.witness_end(header.next_offset(), Some(LastBatch::of(header)));
         }
+        if header.record_count == 0 {
+            self.active.note_empty_batch(position);
+        }
         self.active.set_size(position.saturating_add(to_u64(header.size_in_bytes())));
         self.active.integrity.lock().active.add(header, position, self.busy_at_ms);
         self.shared.set_log_end_offset(header.next_offset());

@@ -423,6 +423,9 @@ impl Pass<'_> {
         if result.bad.is_some() {
             truncate_file(segment, result.good)?;
         }
+        if let Some(position) = result.index.first_empty {
+            segment.note_empty_batch(position);
+        }
         // Rewrite the index files if the index was rebuilt. Also rewrite them if the segment was scanned from
         // its start and then truncated, because they may have entries for the removed batches.
         self.apply_index(result.index, result.rebuilt || result.bad.is_some() && self.start == 0)?;

@@ -159,6 +159,21 @@ impl LogReader {
         up_to: i64,
         min_one_batch: bool,
     ) -> Result<Option<FileSlice>, StorageError> {
+        Ok(self.locate_with_hint(offset, max_bytes, up_to, min_one_batch)?.map(|(slice, _)| slice))
+    }
+
+    /// Like [`LogReader::locate`], and also returns whether one of the batches may have no record at or after
+    /// `offset`. That takes no additional read.
+    ///
+    /// # Errors
+    /// Same as [`LogReader::read`].
+    pub fn locate_with_hint(
+        &self,
+        offset: i64,
+        max_bytes: usize,
+        up_to: i64,
+        min_one_batch: bool,
+    ) -> Result<Option<(FileSlice, bool)>, StorageError> {
         self.with_retry(Some(offset), || self.try_locate(offset, max_bytes, up_to, min_one_batch))
     }
 
@@ -168,7 +183,7 @@ impl LogReader {
         max_bytes: usize,
         up_to: i64,
         min_one_batch: bool,
-    ) -> Result<Option<FileSlice>, StorageError> {
+    ) -> Result<Option<(FileSlice, bool)>, StorageError> {
         let changes = self.shared.changes();
         let seen = changes.load(Ordering::SeqCst);
         self.check_range(offset)?;
@@ -193,7 +208,7 @@ impl LogReader {
             // A read has failed, and its damage is not marked as a hole yet.
             self.verify(offset..next_offset)?;
         }
-        Ok(Some(FileSlice {
+        let slice = FileSlice {
             file: segment.file()?,
             position: batch.position,
             len: usize::try_from(end.saturating_sub(batch.position)).unwrap_or(usize::MAX),
@@ -201,7 +216,10 @@ impl LogReader {
             next_offset,
             changes,
             seen,
-        }))
+        };
+        let first = &batch.header;
+        let may_start_empty = first.base_offset < offset && first.record_count <= first.last_offset_delta;
+        Ok(Some((slice, may_start_empty || segment.has_empty_batch_before(end))))
     }
 }
 
@@ -281,7 +299,11 @@ fn verify(segment: &Segment, from: u64, to: u64) -> Result<(), StorageError> {
         return Ok(());
     }
     let mut scan = segment.scan(from.max(segment.verified()), to)?;
-    while scan.next_verified()?.is_some() {}
+    while let Some((batch, _)) = scan.next_verified()? {
+        if batch.header.record_count == 0 {
+            segment.note_empty_batch(batch.position);
+        }
+    }
     let position = scan.position();
     match scan.end() {
         ScanEnd::Complete => {
@@ -308,6 +330,9 @@ fn whole_batches(location: &BatchLocation, bytes: &[u8], up_to: i64) -> Result<u
         }
         next_offset = batch.header.next_offset();
         check(&batch).map_err(|reason| segment.corrupt(position, reason))?;
+        if batch.header.record_count == 0 {
+            segment.note_empty_batch(position);
+        }
         end = batches.position();
     }
     segment.set_verified(start, start.saturating_add(to_u64(end)));

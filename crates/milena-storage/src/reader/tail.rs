@@ -36,7 +36,7 @@ impl LogReader {
             let batch = batch.ok()?;
             let header = &batch.header;
             let follows = next_offset.map_or(header.base_offset <= offset, |next| header.base_offset == next);
-            if !follows || header.is_message() {
+            if !follows || header.is_message() || header.record_count == 0 {
                 return None;
             }
             if header.last_offset() < offset {

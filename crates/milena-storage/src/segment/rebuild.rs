@@ -33,6 +33,9 @@ impl IndexBuilder {
             return false;
         };
         self.index.add(indexed, self.interval);
+        if batch.header.record_count == 0 {
+            self.index.first_empty.get_or_insert(batch.position);
+        }
         true
     }
 

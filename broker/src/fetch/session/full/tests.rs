@@ -28,6 +28,7 @@ fn fetch(session: &mut Session, view: &Arc<View>, reach: Reach, partitions: &[i3
         any_replica: true,
         nearby: None,
         verifies: false,
+        empty_batches: crate::fetch::EmptyBatches::Needed,
         waits_for_bucket: false,
         permissions: Permissions::default(),
     };

@@ -1,0 +1,159 @@
+use std::sync::Arc;
+
+use milena_records::{BatchBuilder, Batches};
+use milena_storage::{Log, LogStart, OpenMode};
+use tempfile::TempDir;
+
+use super::*;
+use crate::{Reach, testing::leads_in};
+
+const LIMITS: ReadLimits = ReadLimits { max_bytes: 1 << 20, whole_batch: true, in_memory: 0 };
+
+/// Returns a replica with a record at offset 0, followed by `shape`.
+fn log_of(shape: &str) -> (TempDir, Partition) {
+    let dir = tempfile::tempdir().unwrap();
+    let replica = leads_in(dir.path(), 0);
+    append(&replica, shape);
+    (dir, replica)
+}
+
+/// Appends a small record for `r`, a large one for `R`, an empty batch for `-`, and a large batch that has lost its
+/// second record for `C`. `|` starts a segment.
+fn append(replica: &Partition, shape: &str) {
+    replica.with_log(|log| {
+        for kind in shape.chars() {
+            let offset = log.log_end_offset();
+            let mut builder = BatchBuilder::new(offset).leader_epoch(5);
+            let value = vec![0; if kind.is_uppercase() { 5000 } else { 1 }];
+            builder.append(0, None, Some(&value), &[]).unwrap();
+            let mut batch = builder.build().unwrap().to_vec();
+            let header = BatchHeader::parse(&batch).unwrap();
+            match kind {
+                '|' => {
+                    log.roll(0).unwrap();
+                    continue;
+                }
+                '-' => batch = header.emptied().to_bytes().to_vec(),
+                'C' => {
+                    let (head, records) = batch.split_at_mut(milena_records::HEADER_LEN);
+                    head.copy_from_slice(
+                        &BatchHeader { last_offset_delta: 1, ..header }.with_crc_of(records).to_bytes(),
+                    );
+                }
+                _ => {}
+            }
+            log.append_as_follower(&batch, 0).unwrap();
+        }
+    });
+}
+
+fn at(offset: i64) -> FetchFrom {
+    FetchFrom { offset, leader_epoch: -1, last_fetched_epoch: -1, reach: Reach::LogEnd, any_replica: false }
+}
+
+/// Returns the base offset and record count of each batch.
+fn batches(found: &Fetched) -> Vec<(i64, i32)> {
+    let bytes = match &found.records {
+        Records::Memory(bytes) => bytes.to_vec(),
+        Records::File(range) => {
+            let mut bytes = vec![0; range.len()];
+            std::os::unix::fs::FileExt::read_exact_at(range.file(), &mut bytes, range.position()).unwrap();
+            bytes
+        }
+    };
+    Batches::new(&bytes)
+        .map(|batch| batch.unwrap().header)
+        .map(|it| (it.base_offset, it.record_count))
+        .collect()
+}
+
+fn fetch(replica: &Partition, from: FetchFrom) -> Fetched {
+    replica.fetch_for_consumer(from, LIMITS, &mut SkipBudget::default()).unwrap()
+}
+
+#[test]
+fn every_fetch_starts_with_the_next_record() {
+    for shape in ["-|--|-r--r-|R", "R--R-R-|-RR--", "RR-", "r--|--", "C|C--|-C-R"] {
+        let (_dir, replica) = log_of(shape);
+        let end = replica.reader().log_end_offset();
+        let has_record =
+            |offset: &i64| batches(&replica.fetch(at(*offset), LIMITS).unwrap())[0] == (*offset, 1);
+        for (max_bytes, memory_bytes) in
+            [(1, usize::MAX), (6000, 6000), (1 << 20, 6000), (1 << 20, usize::MAX)]
+        {
+            for offset in 0..end {
+                let mut budget = SkipBudget { memory_bytes, ..SkipBudget::default() };
+                let found =
+                    replica.fetch_for_consumer(at(offset), ReadLimits { max_bytes, ..LIMITS }, &mut budget);
+                let mut got = batches(&found.unwrap());
+                got.retain(|(base, _)| *base >= offset);
+                let rest: Vec<_> =
+                    (offset..end).filter(has_record).map(|it| (it, 1)).chain([(end - 1, 0)]).collect();
+                assert!(
+                    !got.is_empty() && rest.starts_with(&got),
+                    "{shape} at {offset}, {max_bytes} bytes: {got:?}"
+                );
+            }
+        }
+    }
+}
+
+#[test]
+fn empty_batches_do_not_shorten_a_response() {
+    let (_dir, replica) = log_of("R--R--R--");
+    assert_eq!(batches(&fetch(&replica, at(1))), [(1, 1), (4, 1), (7, 1), (9, 0)]);
+}
+
+#[test]
+fn records_before_the_last_batch_of_a_segment_are_not_copied() {
+    let (_dir, replica) = log_of("RR-|RR");
+    for offset in [1, 3, 4] {
+        assert!(matches!(fetch(&replica, at(offset)).records, Records::File(_)));
+    }
+}
+
+#[test]
+fn repeated_fetches_cross_a_run_that_exceeds_their_budget() {
+    let (_dir, replica) = log_of("-|-|-|-|-|-|r");
+    let fetch = || {
+        let mut budget = SkipBudget { reads: 0, ..SkipBudget::default() };
+        batches(&replica.fetch_for_consumer(at(1), LIMITS, &mut budget).unwrap())
+    };
+    assert_eq!([fetch(), fetch(), fetch()], [[(3, 0)], [(5, 0)], [(7, 1)]]);
+}
+
+#[test]
+fn known_run_respects_a_lower_end_and_a_truncation() {
+    let (_dir, replica) = log_of("-|----r");
+    assert_eq!(batches(&fetch(&replica, at(1))), [(6, 1)]);
+    assert_eq!(replica.skip_empty_batches(at(2), 4, &mut SkipBudget::default()), Some(4));
+    replica.with_log(|log| log.truncate_to(3, 0).unwrap());
+    append(&replica, "r--r");
+    assert_eq!(batches(&fetch(&replica, at(1))), [(3, 1), (6, 1)]);
+}
+
+#[test]
+fn skipping_into_a_later_epoch_is_no_divergence() {
+    let (_dir, replica) = log_of("-|-|r");
+    assert_eq!(batches(&fetch(&replica, FetchFrom { last_fetched_epoch: 2, ..at(1) })), [(3, 1)]);
+    assert_eq!(fetch(&replica, FetchFrom { last_fetched_epoch: 2, ..at(2) }).diverging, Some((2, 1)));
+}
+
+#[test]
+fn reopened_log_knows_which_reads_have_empty_batches() {
+    for (mode, is_read_first) in
+        [(OpenMode::Recover, false), (OpenMode::Clean, false), (OpenMode::Clean, true)]
+    {
+        let (dir, replica) = log_of("R--R|RR|R");
+        let config = Arc::new(replica.config().log.clone());
+        drop(replica);
+        let start = LogStart { mode, recovery_point: 0, log_start_offset: 0, may_have_gaps: false };
+        let (log, _) = Log::open(&dir.path().join("a-0"), config, start, 0).unwrap();
+        if is_read_first {
+            log.reader().read(0, usize::MAX, i64::MAX, true).unwrap();
+        }
+        let hint =
+            |offset| log.reader().locate_with_hint(offset, 1 << 20, i64::MAX, true).unwrap().unwrap().1;
+        assert_eq!([0, 5].map(hint), [true, false]);
+    }
+}

@@ -12,6 +12,7 @@ from harness.secured import WAYS, Elsewhere, Secured
 
 # Methods that each client does not support.
 WITHOUT = {
+    "kafka-go 0.4.49": {"oauth"},
     "kafka-python 1.4.7": {"scram-sha-256", "scram-sha-512"},
     "kafka-python 1.3.5": {"scram-sha-256", "scram-sha-512", "oauth"},
     "PyKafka 2.8.0": WAYS.keys() - {"tls"},

@@ -230,9 +230,9 @@ def open_reader(topic, partitions, start, **config):
     return consumer
 
 
-def consume(topic, partitions, start, count):
+def consume(topic, partitions, start, count, isolation="read_committed"):
     place = {"earliest": confluent_kafka.OFFSET_BEGINNING, "latest": confluent_kafka.OFFSET_END}.get(start, start)
-    consumer = open_reader(topic, partitions, place)
+    consumer = open_reader(topic, partitions, place, **{"isolation.level": isolation})
     try:
         seen, deadline = [], time.time() + PATIENCE
         while len(seen) < count and time.time() < deadline:

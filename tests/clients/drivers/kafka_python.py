@@ -156,8 +156,8 @@ def open_consumer(**config):
     )
 
 
-def consume(topic, partitions, start, count):
-    consumer = open_consumer(enable_auto_commit=False, auto_offset_reset="earliest")
+def consume(topic, partitions, start, count, isolation="read_uncommitted"):
+    consumer = open_consumer(enable_auto_commit=False, auto_offset_reset="earliest", isolation_level=isolation)
     try:
         wanted = [TopicPartition(topic, partition) for partition in partitions]
         consumer.assign(wanted)

@@ -73,7 +73,7 @@ class Member {
       heartbeatInterval: options.interval_ms ?? 500,
       metadataMaxAge: 5000,
       maxWaitTimeInMs: 100,
-      readUncommitted: false,
+      readUncommitted: options.isolation === 'read_uncommitted',
       retry: { retries: 1000, maxRetryTime: 1000 },
     })
     this.consumer.on('consumer.crash', (event) => {
@@ -153,8 +153,8 @@ const operations = {
   },
 
   // KafkaJS only has group consumers.
-  async consume({ topic, partitions, start, count }) {
-    const member = new Member({ group: `reader-${process.pid}-${Math.random()}`, session_ms: 30000 })
+  async consume({ topic, partitions, start, count, isolation }) {
+    const member = new Member({ group: `reader-${process.pid}-${Math.random()}`, session_ms: 30000, isolation })
     await member.start({ topics: [topic], auto_commit: false })
     const offset = { earliest: '-2', latest: '-1' }[start] ?? String(start)
     partitions.forEach((partition) => member.consumer.seek({ topic, partition, offset }))

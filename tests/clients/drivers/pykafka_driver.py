@@ -89,12 +89,13 @@ def shown(message, topic):
     }
 
 
-def consume(topic, partitions, start, count):
+def consume(topic, partitions, start, count, isolation=None):
+    """Ignores `isolation`, because PyKafka has no isolation levels."""
     source = topic_of(topic)
     wanted = [source.partitions[partition] for partition in partitions]
     reset = OffsetType.LATEST if start == "latest" else OffsetType.EARLIEST
     consumer = source.get_simple_consumer(
-        partitions=wanted, auto_offset_reset=reset, consumer_timeout_ms=200, fetch_wait_max_ms=100
+        partitions=wanted, auto_offset_reset=reset, consumer_timeout_ms=200, fetch_wait_max_ms=100, compacted_topic=True
     )
     try:
         if isinstance(start, int):

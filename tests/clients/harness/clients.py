@@ -122,10 +122,10 @@ class Library:
             "produce", topic=topic, records=[record.wire() for record in records], **options
         )
 
-    def consume(self, bootstrap, topic, partitions=(0,), start="earliest", count=1):
-        """Waits for at least `count` records and returns them."""
+    def consume(self, bootstrap, topic, partitions=(0,), start="earliest", count=1, **options):
+        """Waits for at least `count` records and returns them. The option `isolation` sets the isolation level."""
         answer = self.driver(bootstrap).call(
-            "consume", topic=topic, partitions=list(partitions), start=start, count=count
+            "consume", topic=topic, partitions=list(partitions), start=start, count=count, **options
         )
         return [Seen.of(record) for record in answer]
 
@@ -219,10 +219,12 @@ OLD_KAFKA_PYTHON = ("zstd", "idempotent")
 PYKAFKA = ("headers", "zstd", "idempotent", "metadata", "by-time", "append-time")
 # KafkaJS needs separate packages for these codecs.
 KAFKAJS = ("lz4", "zstd")
+# kafka-go's Reader returns empty keys and values as null, ignores LogAppendTime, and commits without metadata.
+KAFKA_GO = ("idempotent", "empty", "append-time", "metadata")
 # Features that depend on the group protocol. Clients with `group.protocol=consumer` are tested only for
 # these.
 GROUPS = {"resume", "rebalance", "metadata"}
-# One release of each client runs on every change. Those marked `long` only run in the full suite.
+# Clients that are marked `long` only run in the full suite.
 CLIENTS = [
     Library("kafka-python 3.0.12", python("kafka-python-3.0.12", "kafka_python.py")),
     Library("kafka-python 2.0.2", python("kafka-python-2.0.2", "kafka_python.py"), lacks=["idempotent"], long=True),
@@ -254,6 +256,7 @@ CLIENTS = [
     # `version` is the Kafka release whose API versions Sarama uses.
     Library("Sarama 1.50.3", go("sarama"), version="4.0.0"),
     Library("Sarama 1.50.3 (1.0.0)", go("sarama"), lacks=["zstd"], long=True, version="1.0.0"),
+    Library("kafka-go 0.4.49", go("kafka-go"), lacks=KAFKA_GO, long=True),
     Library("KafkaJS 2.2.4", kafkajs, lacks=KAFKAJS),
     Library(
         "confluent-kafka 2.16.1, group.protocol=consumer",

@@ -10,6 +10,17 @@ Each cell is the result of testing the real client against a real broker: `yes` 
 `-` means that the client does not support the feature. `tests/clients/run --matrix docs/reference/clients.md` generates it.
 
 """
+LOG_SHAPES = """
+## Compacted and restored logs
+
+Each library also reads compacted, tiered, restored, repaired, mirrored and emptied logs, from the start and from the middle, at both
+isolation levels. These limits are the libraries' own:
+
+- kafka-go, PyKafka and kafka-python up to 2.0.2 deliver aborted records at either level.
+- kafka-go, kafka-python 1.4.7 and kafka-python 2.0.2 deliver transaction markers as records.
+- kafka-python 1.3.5 fails if there is no record at its fetch offset. PyKafka needs `compacted_topic=True` to cross such gaps.
+- If the last offsets of a log have no records, KafkaJS and kafka-go show a lag until the next record arrives.
+"""
 LEDGER = """
 ## Lost and duplicated records
 
@@ -80,4 +91,4 @@ def table(cells):
     lines = ["| " + " | ".join(cell.ljust(width) for cell, width in zip(row, widths)) + " |" for row in rows]
     lines.insert(1, "|" + "|".join("-" * (width + 2) for width in widths) + "|")
     faults = "".join(f"- {library} {fault}\n" for library, fault in [*LOSSES.items(), *FAILURES.items()])
-    return HEADER + "\n".join(lines) + "\n" + LEDGER + faults
+    return HEADER + "\n".join(lines) + "\n" + LOG_SHAPES + LEDGER + faults

@@ -64,9 +64,9 @@ class Transaction:
             self.add(topic, partition).produce(topic, value, partition)
         return self
 
-    def produce(self, topic, value, partition):
+    def produce(self, topic, value, partition, key=None):
         """Writes to a partition that was already added."""
-        batch = wire.batch([value], *self.producer, self.sequences[topic, partition], wire.TRANSACTIONAL)
+        batch = wire.batch([value], *self.producer, self.sequences[topic, partition], wire.TRANSACTIONAL, keys=[key])
         body = wire.string(self.id) + struct.pack(">hi", -1, wait.PATIENCE * 1000) + one_partition(topic, partition)
         error, _ = self._ask(wire.PRODUCE, 3, body + struct.pack(">i", len(batch)) + batch, 14 + len(topic))
         assert error == 0, error

@@ -42,11 +42,16 @@ def varint(number):
     return out + bytes([number])
 
 
-def batch(values, producer_id=-1, epoch=-1, sequence=-1, attributes=0, age_ms=0):
+def nullable(data):
+    """Encodes a record's key or value."""
+    return varint(-1) if data is None else varint(len(data)) + data
+
+
+def batch(values, producer_id=-1, epoch=-1, sequence=-1, attributes=0, age_ms=0, keys=None):
     """Builds a magic 2 record batch. By default it has the current time, because producer state expires after a day."""
     records, timestamp = b"", int(time.time() * 1000) - age_ms
     for delta, value in enumerate(values):
-        record = b"\0" + varint(0) + varint(delta) + varint(-1) + varint(len(value)) + value + varint(0)
+        record = b"\0" + varint(0) + varint(delta) + nullable(keys and keys[delta]) + nullable(value) + varint(0)
         records += varint(len(record)) + record
     body = (
         struct.pack(">hiqq", attributes, len(values) - 1, timestamp, timestamp)

@@ -63,7 +63,8 @@ func patient() (context.Context, context.CancelFunc) {
 
 func (f *franz) open(options ...kgo.Opt) (*kgo.Client, error) {
 	options = append(options, f.login...)
-	return kgo.NewClient(append(options, kgo.SeedBrokers(f.seeds...), kgo.FetchIsolationLevel(kgo.ReadCommitted()))...)
+	defaults := []kgo.Opt{kgo.SeedBrokers(f.seeds...), kgo.FetchIsolationLevel(kgo.ReadCommitted())}
+	return kgo.NewClient(append(defaults, options...)...)
 }
 
 func (f *franz) Code(err error) any {
@@ -176,7 +177,11 @@ func (f *franz) Consume(request Request) (any, error) {
 	for _, partition := range request.Partitions {
 		partitions[partition] = from
 	}
-	client, err := f.open(kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{request.Topic: partitions}))
+	options := []kgo.Opt{kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{request.Topic: partitions})}
+	if request.readsUncommitted() {
+		options = append(options, kgo.FetchIsolationLevel(kgo.ReadUncommitted()))
+	}
+	client, err := f.open(options...)
 	if err != nil {
 		return nil, err
 	}

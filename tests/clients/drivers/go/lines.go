@@ -64,6 +64,7 @@ type Request struct {
 	Start      any      `json:"start"`
 	At         any      `json:"at"`
 	Count      int      `json:"count"`
+	Isolation  string   `json:"isolation"`
 	Name       string   `json:"name"`
 	Group      string   `json:"group"`
 	SessionMs  int      `json:"session_ms"`
@@ -110,6 +111,8 @@ func (l *Login) tls() (*tls.Config, error) {
 }
 
 func (r Request) autoCommit() bool { return r.AutoCommit == nil || *r.AutoCommit }
+
+func (r Request) readsUncommitted() bool { return r.Isolation == "read_uncommitted" }
 
 // hasPartitions reports whether the records name their partitions. Otherwise, the default partitioner chooses.
 func (r Request) hasPartitions() bool { return len(r.Records) == 0 || r.Records[0].Partition != nil }
@@ -188,7 +191,7 @@ func main() {
 		program(os.Args[2:])
 		return
 	}
-	open := map[string]func(Request) (Library, error){"franz": openFranz, "sarama": openSarama}[os.Args[1]]
+	open := map[string]func(Request) (Library, error){"franz": openFranz, "sarama": openSarama, "kafka-go": openKafkaGo}[os.Args[1]]
 	var library Library
 	members := map[string]*Member{}
 	answer := func(request Request) (any, error) {

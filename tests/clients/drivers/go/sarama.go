@@ -185,7 +185,11 @@ func (s *saramaClient) Produce(request Request) (any, error) {
 }
 
 func (s *saramaClient) Consume(request Request) (any, error) {
-	consumer, err := sarama.NewConsumer(s.seeds, s.config())
+	config := s.config()
+	if request.readsUncommitted() {
+		config.Consumer.IsolationLevel = sarama.ReadUncommitted
+	}
+	consumer, err := sarama.NewConsumer(s.seeds, config)
 	if err != nil {
 		return nil, err
 	}

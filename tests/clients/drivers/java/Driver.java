@@ -231,8 +231,11 @@ public class Driver {
     }
 
     static Object consume(JsonNode request) {
+        Object isolation = request.has("isolation")
+            ? request.get("isolation").asText()
+            : properties().getOrDefault("isolation.level", "read_uncommitted");
         // A short fetch wait, because closing waits for the last fetch.
-        try (KafkaConsumer<byte[], byte[]> consumer = open("enable.auto.commit", false, "fetch.max.wait.ms", 10)) {
+        try (var consumer = open("enable.auto.commit", false, "fetch.max.wait.ms", 10, "isolation.level", isolation)) {
             List<TopicPartition> wanted = new ArrayList<>();
             request.get("partitions").forEach(
                 partition -> wanted.add(new TopicPartition(request.get("topic").asText(), partition.asInt())));

@@ -213,6 +213,11 @@ impl Chunks {
         self.topic_replicas.get(&topic).and_then(|counts| counts.0.get(&broker)).copied().unwrap_or_default()
     }
 
+    /// Returns the number of a topic's replicas on all brokers.
+    pub(crate) fn total_topic_replicas(&self, topic: Uuid) -> usize {
+        self.topic_replicas.get(&topic).map_or(0, |counts| counts.0.values().sum())
+    }
+
     /// Returns whether the broker leads any partition.
     pub(crate) fn leads_any(&self, broker: i32) -> bool {
         self.led.0.contains_key(&broker)

@@ -31,6 +31,10 @@ impl ClusterView<'_> {
         self.ids.get(&topic).into_iter().flatten().filter_map(|name| Some(&*self.topics.get(name)?.object))
     }
 
+    pub(crate) fn annotation(&self, topic: Uuid, name: &str) -> Option<&String> {
+        self.owners(topic).next()?.metadata.annotations.as_ref()?.get(name)
+    }
+
     pub(crate) fn is_paused(&self, topic: Uuid) -> bool {
         self.owners(topic).any(is_paused)
     }

@@ -82,10 +82,19 @@ impl TopicPlacer<'_> {
         match text.parse::<Moves>() {
             Err(error) => complain(format!("the annotation {} is invalid: {error}", names::REASSIGN)),
             Ok(moves) => {
+                let resized = resized_partitions(&moves, found);
                 for (partition, target) in &moves.0 {
+                    let key = PartitionKey { topic_id: id, partition: *partition };
                     match self.begin_move(id, *partition, target, found, writes) {
-                        Ok(true) => done = false,
-                        Ok(false) => placed.extend([*partition]),
+                        Ok(true) => {
+                            done = false;
+                            writes.should_pin.insert(key, !resized.contains(partition));
+                        }
+                        Ok(false) => {
+                            // A request for a new replication factor may list partitions that already have it.
+                            let should_pin = writes.should_pin.entry(key).or_insert(resized.is_empty());
+                            placed.extend(should_pin.then_some(*partition));
+                        }
                         Err(why) => complain(format!(
                             "cannot reassign partition {partition} to brokers {target:?}: {why}"
                         )),
@@ -191,6 +200,16 @@ impl TopicPlacer<'_> {
         }
         Ok(())
     }
+}
+
+/// Returns the partitions whose replication factor `moves` changes. They are not pinned, because Kafka's tools
+/// cannot change it without naming brokers.
+fn resized_partitions(moves: &Moves, found: &[StoredPartition]) -> BTreeSet<i32> {
+    let resized = found.iter().filter_map(|stored| {
+        let (wanted, state) = (moves.0.get(&stored.partition)?.len(), stored.state.as_ref()?);
+        (wanted != state.original().len() || wanted != state.target().len()).then_some(stored.partition)
+    });
+    resized.collect()
 }
 
 /// Returns a note that tells the operator to remove `annotation` from a KafkaTopic, because the controller

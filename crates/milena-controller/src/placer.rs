@@ -1,6 +1,10 @@
 //! All state that placement keeps between plans. None of it is persisted, except the settled brokers.
 
+use std::collections::BTreeMap;
+
 use k8s_openapi::jiff::Timestamp;
+use milena_crds::names;
+use milena_crds::partition::PartitionKey;
 use milena_internal::usage::Response;
 
 use crate::chunks::Chunks;
@@ -8,7 +12,7 @@ use crate::cluster_view::ClusterView;
 use crate::disk_usage::DiskUsage;
 use crate::load_balancing::LoadBalancer;
 use crate::placement::Batches;
-use crate::reassignments::Reassignments;
+use crate::reassignments::{Reassignments, describe_blocking_pins};
 use crate::startup::StartupWait;
 use crate::status::TopicReadiness;
 use crate::writes::Writes;
@@ -21,6 +25,8 @@ pub(crate) struct Placer {
     pub(crate) reassignments: Reassignments,
     pub(crate) load_balancer: LoadBalancer,
     batches: Batches,
+    /// See [`Writes::should_pin`].
+    should_pin: BTreeMap<PartitionKey, bool>,
 }
 
 /// Places and moves the partitions that a KafkaTopic asks for.
@@ -40,7 +46,7 @@ impl Placer {
     /// Drops all measurements and plans. `moved` is the number of reassignments completed so far.
     pub(crate) fn reset(&mut self, moved: usize) {
         self.reassignments.reset(moved);
-        (self.load_balancer, self.batches) = Default::default();
+        (self.load_balancer, self.batches, self.should_pin) = Default::default();
     }
 
     pub(crate) fn for_topics<'a>(&'a self, view: ClusterView<'a>) -> TopicPlacer<'a> {
@@ -62,6 +68,8 @@ impl Placer {
     /// Prepares for reconciling topics. Returns whether a wait for brokers has ended.
     pub(crate) fn begin_plan(&mut self, view: &ClusterView<'_>, writes: &mut Writes<'_>) -> bool {
         writes.batches = std::mem::take(&mut self.batches).renew();
+        writes.should_pin = std::mem::take(&mut self.should_pin);
+        writes.should_pin.retain(|key, _| view.annotation(key.topic_id, names::REASSIGN).is_some());
         let (was_waiting, is_empty) =
             (self.startup_wait.deadline().is_some(), view.chunks.totals().partitions == 0);
         self.startup_wait = self.startup_wait.update(view.brokers, view.cluster.ids(), is_empty, writes.now);
@@ -79,14 +87,16 @@ impl Placer {
         has_elections: bool,
         completed: usize,
     ) {
-        let Self { reassignments, load_balancer, batches, .. } = self;
+        let Self { reassignments, load_balancer, batches, should_pin, .. } = self;
         *batches = std::mem::take(&mut writes.batches);
+        *should_pin = std::mem::take(&mut writes.should_pin);
         reassignments.note_new_partitions(view, &writes.placed);
         if has_elections {
             reassignments.update_settled(view);
         } else {
             reassignments.advance(view, load_balancer.deadline().is_some(), writes);
             reassignments.update_settled(view);
+            reassignments.pin_advice = describe_blocking_pins(view, &reassignments.settled);
             load_balancer.balance(view, reassignments, writes);
         }
         let is_over = view.chunks.totals().moving == 0 && reassignments.replicas_to_move(view) == 0;

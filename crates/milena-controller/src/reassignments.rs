@@ -25,7 +25,7 @@ use crate::writes::Writes;
 
 use queue::Queue;
 pub use status::RebalanceStatus;
-pub(crate) use status::describe_missing_space;
+pub(crate) use status::{describe_blocking_pins, describe_missing_space};
 
 /// Interval between polls of disk usage while partitions move, and between plans for a blocked drain.
 const BUSY_INTERVAL: SignedDuration = SignedDuration::from_secs(10);
@@ -47,6 +47,8 @@ pub(crate) struct Reassignments {
     pub(crate) settled: BTreeSet<i32>,
     /// The blockers that the last search found.
     pub(crate) blockers: DrainBlockers,
+    /// The last result of [`describe_blocking_pins`].
+    pub(crate) pin_advice: Option<String>,
     /// Number of reassignments completed since the last time that none was running or pending.
     pub(crate) moved: usize,
     job: Option<Job>,

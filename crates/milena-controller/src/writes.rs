@@ -38,6 +38,9 @@ pub(crate) struct Writes<'a> {
     /// The placement model with the pending writes. It is created on first use.
     pub(crate) model: Option<Model>,
     pub(crate) batches: Batches,
+    /// Whether to pin each partition of a requested reassignment. The placer keeps this between plans, because a
+    /// completed reassignment no longer shows whether it changed the replication factor.
+    pub(crate) should_pin: BTreeMap<PartitionKey, bool>,
     /// The first new partition of each topic for which the model has chosen replicas.
     pub(crate) placed: Vec<PartitionKey>,
 }
@@ -53,6 +56,7 @@ impl<'a> Writes<'a> {
             room: None,
             model: None,
             batches: Batches::default(),
+            should_pin: BTreeMap::new(),
             placed: Vec::new(),
         }
     }

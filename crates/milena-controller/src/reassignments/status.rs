@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use milena_crds::balance::Pinned;
 use milena_crds::names;
 use milena_crds::topic::requests::plain;
 use milena_reasons::Reason;
@@ -12,7 +13,12 @@ use crate::disk_usage::MAX_DISK_PERCENT;
 use crate::load_balancing::bytes;
 use crate::placement::Availability;
 
-/// The state of a requested rebalance, for a KafkaCluster condition.
+/// Maximum number of pinned topics that a condition names.
+const MAX_NAMED_TOPICS: usize = 10;
+/// Maximum length of a topic's list of pinned partitions in a condition, in characters.
+const MAX_PIN_CHARS: usize = 200;
+
+/// The state of a requested or advisable rebalance, for a KafkaCluster condition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RebalanceStatus {
@@ -46,10 +52,14 @@ impl Reassignments {
             .collect()
     }
 
-    /// Returns the state of the requested rebalance. `running` is the number of running reassignments.
+    /// Returns the state of the requested rebalance, or else the advice about pins. `running` is
+    /// the number of running reassignments.
     pub(crate) fn rebalance_status(&self, running: usize) -> Option<RebalanceStatus> {
-        let (request, annotation) = (self.request.as_deref()?, names::REBALANCE);
+        let annotation = names::REBALANCE;
         let status = |reason, message| Some(RebalanceStatus { reason, message, completed: None });
+        let Some(request) = self.request.as_deref() else {
+            return status(Reason::Uneven, self.pin_advice.clone()?);
+        };
         if !matches!(plain(request), PREVIEW | START) {
             return status(
                 Reason::InvalidRebalance,
@@ -94,4 +104,47 @@ pub(crate) fn describe_missing_space(missing: &BTreeMap<i32, i64>) -> Option<Str
         brokers.join(", "),
         bytes(total.unsigned_abs())
     ))
+}
+
+/// Names the pins that keep a settled broker below its share, both of all replicas and of the pinned topics.
+/// It uses only the stored assignments, so the result outlasts the join and the operator.
+pub(crate) fn describe_blocking_pins(view: &ClusterView<'_>, settled: &BTreeSet<i32>) -> Option<String> {
+    let mut zones: BTreeMap<_, Vec<i32>> = BTreeMap::new();
+    for id in view.cluster.eligible_brokers().filter(|id| settled.contains(id)) {
+        zones.entry(view.brokers.get(&id).and_then(|it| it.rack.as_ref())).or_default().push(id);
+    }
+    let (chunks, brokers) = (view.chunks, view.cluster.eligible_brokers().count());
+    let replicas = |id: i32| chunks.load().share(id).replicas;
+    zones.values().find_map(|zone| {
+        // Zones get equal parts, so a broker in a large zone has a smaller share.
+        let shares = brokers.max(zones.len() * zone.len());
+        let broker = zone.iter().copied().min_by_key(|id| replicas(*id))?;
+        if replicas(broker) >= replica_counts(view).1 / shares {
+            return None;
+        }
+        let (mut hosted, mut total, mut topics) = (0, 0, Vec::new());
+        for id in chunks.topics() {
+            let Some(pins) = view.annotation(id, names::PINNED) else { continue };
+            if pins.parse() == Ok(Pinned::default()) {
+                continue;
+            }
+            let (here, all) = (chunks.topic_replicas(id, broker), chunks.total_topic_replicas(id));
+            (hosted, total) = (hosted + here, total + all);
+            if here * shares < all {
+                topics.extend(view.ids.get(&id).and_then(BTreeSet::first).zip(Some(pins)));
+            }
+        }
+        topics.sort_unstable();
+        let named = topics.iter().take(MAX_NAMED_TOPICS).map(|(name, pins)| format!("{name} ({pins:.MAX_PIN_CHARS$})"));
+        (hosted < total / shares).then(|| {
+            format!(
+                "broker {broker} stays below its share because partitions of {} KafkaTopic(s) are pinned, including {}. \
+                 To move them, remove the annotation {} from the KafkaTopics, and then set {} to {START} on the KafkaCluster",
+                topics.len(),
+                named.collect::<Vec<_>>().join(", "),
+                names::PINNED,
+                names::REBALANCE
+            )
+        })
+    })
 }

@@ -1,5 +1,7 @@
 //! New brokers receive their share of partitions, and nothing else is reassigned automatically.
 
+use milena_crds::names;
+
 use super::World;
 use super::moves::{counts, create, lead, replicas, request_moves, set_brokers, settle};
 use crate::Broker;
@@ -60,7 +62,7 @@ fn manual_assignments_are_not_rebalanced() {
     settle(&mut world);
     assert_eq!(counts(&world, &["a"]), [0, 0, 12]);
     // A new broker receives its share of the unpinned partitions, but the existing brokers are not rebalanced.
-    super::paused::annotate(&mut world, "a", milena_crds::names::PINNED, "0-8");
+    super::paused::annotate(&mut world, "a", names::PINNED, "0-8");
     set_brokers(&mut world, 4, &[]);
     world.start(3, true);
     settle(&mut world);
@@ -68,6 +70,49 @@ fn manual_assignments_are_not_rebalanced() {
     request_moves(&mut world, "a", &all);
     settle(&mut world);
     assert_eq!(counts(&world, &["a"]), [0, 0, 12, 0]);
+}
+
+fn pins<'a>(world: &'a World, topic: &str) -> Option<&'a str> {
+    world.topics[topic].metadata.annotations.as_ref()?.get(names::PINNED).map(String::as_str)
+}
+
+#[test]
+fn reassignment_to_another_replication_factor_pins_nothing() {
+    let interruptions: [fn(&mut World); 2] = [|world| while lead(world) {}, World::restart_controller];
+    for (before, after) in [(2, 3), (3, 2)] {
+        for interrupt in interruptions {
+            let mut world = World::new(3);
+            create(&mut world, "a", 12, before);
+            let target: Vec<i32> = (0..after).collect();
+            let all: Vec<_> = (0..12).map(|partition| (partition, &target[..])).collect();
+            request_moves(&mut world, "a", &all);
+            world.change("a", |topic| topic.spec.replicas = Some(after));
+            world.step();
+            interrupt(&mut world);
+            settle(&mut world);
+            assert_eq!((pins(&world, "a"), replicas(&world, "a")), (None, vec![target.clone(); 12]));
+            set_brokers(&mut world, 4, &[]);
+            world.start(3, true);
+            settle(&mut world);
+            assert_eq!(counts(&world, &["a"])[3], 3 * target.len());
+        }
+    }
+}
+
+#[test]
+fn only_partitions_that_move_with_their_replication_factor_are_pinned() {
+    let mut world = World::new(3);
+    create(&mut world, "a", 3, 2);
+    world.change("a", |topic| topic.spec.replicas = None);
+    let before = replicas(&world, "a");
+    request_moves(&mut world, "a", &[(0, &[0, 1, 2]), (1, &[before[1][1], before[1][0]]), (2, &before[2])]);
+    settle(&mut world);
+    assert_eq!(pins(&world, "a"), Some("1"));
+    request_moves(&mut world, "a", &[(0, &[0, 1, 2])]);
+    settle(&mut world);
+    request_moves(&mut world, "a", &[(1, &[0, 1, 2])]);
+    settle(&mut world);
+    assert_eq!(pins(&world, "a"), Some("0-1"));
 }
 
 #[test]

@@ -455,6 +455,33 @@ fn explicit_assignments_keep_their_order() {
     }
 }
 
+#[test]
+fn pins_are_named_while_they_keep_a_new_broker_below_its_share() {
+    for zones in ["a", "abc", "abcd"] {
+        for (pins, blocks) in [("all", true), ("0-10", true), ("0-1", false)] {
+            let mut sim = Simulation::new(3, zones);
+            ["free", "held"].into_iter().for_each(|name| sim.create(name, 12, 3, GIB));
+            annotate(&mut sim.world, "held", names::PINNED, pins);
+            sim.settle();
+            assert_eq!(sim.world.controller.rebalance_status(), None);
+            scale_out(&mut sim, 1);
+            sim.world.restart_controller();
+            sim.settle();
+            let status = sim.world.controller.rebalance_status();
+            assert_eq!(status.is_some(), blocks, "{zones} {pins}: {status:?}");
+            let Some(status) = status else { continue };
+            assert!(status.message.starts_with("broker 3 "), "{status:?}");
+            assert!(status.message.contains(&format!("including held ({pins}).")), "{status:?}");
+            annotate(&mut sim.world, "held", names::PINNED, "");
+            sim.settle();
+            assert_eq!(sim.world.controller.rebalance_status(), None);
+            sim.world.controller.request_rebalance(Some("start"));
+            assert!(sim.settle() > 0);
+            sim.assert_spread();
+        }
+    }
+}
+
 /// Returns a cluster that is about to plan for 3 new brokers.
 fn about_to_plan(brokers: i32, topics: i32) -> Simulation {
     let mut sim = Simulation::new(brokers - 3, "abc");

@@ -18,6 +18,7 @@ use milena_crds::partition::PartitionKey;
 use milena_crds::topic::requests::plain;
 use uuid::Uuid;
 
+use crate::broker::Liveness;
 use crate::cluster_view::ClusterView;
 use crate::disk_usage::DiskUsage;
 use crate::placement::{Availability, DrainBlockers, Scope, Search};
@@ -33,6 +34,9 @@ const BUSY_INTERVAL: SignedDuration = SignedDuration::from_secs(10);
 const IDLE_INTERVAL: SignedDuration = SignedDuration::from_secs(60);
 /// Time during which load balancing does not return a replica to the broker that a job took it from.
 const NO_RETURN: SignedDuration = SignedDuration::from_hours(24);
+/// Time after which a drained broker that is down counts as lost. A blocked drain notices that within
+/// [`BUSY_INTERVAL`].
+const RESTART_TIME: SignedDuration = SignedDuration::from_secs(20);
 /// The values of the annotation that requests a rebalance.
 const PREVIEW: &str = "preview";
 const START: &str = "start";
@@ -55,6 +59,8 @@ pub(crate) struct Reassignments {
     /// The next value of [`Scope::repair`].
     to_repair: BTreeMap<Uuid, i32>,
     departures: Departures,
+    /// The dead brokers that host replicas, with the time at which this operator first saw them dead.
+    dead_since: BTreeMap<i32, Timestamp>,
 }
 
 /// The time at which a job moved a partition off a broker.
@@ -94,7 +100,7 @@ enum Phase {
 impl Reassignments {
     /// Drops the measurements and the plan, because another operator may have been active since.
     pub(crate) fn reset(&mut self, moved: usize) {
-        (self.usage, self.blockers, self.job) = Default::default();
+        (self.usage, self.blockers, self.job, self.dead_since) = Default::default();
         self.moved = moved;
     }
 
@@ -125,6 +131,9 @@ impl Reassignments {
             _ => (!is_polled).then_some(IDLE_INTERVAL),
         };
         self.usage.poll_every(interval, view.brokers, writes.now);
+        let is_dead = |id: &i32| view.brokers.get(id).is_none_or(|it| it.liveness == Liveness::Dead);
+        let since = |id| self.dead_since.get(&id).map_or(writes.now, |time| writes.now.min(*time));
+        self.dead_since = view.chunks.load().ids().filter(is_dead).map(|id| (id, since(id))).collect();
         let Some(basis) = self.basis(view) else {
             (self.job, self.blockers) = Default::default();
             return;
@@ -172,7 +181,10 @@ impl Reassignments {
         {
             let model = view.empty_model(view.cluster.eligible_brokers(), &self.usage);
             let model = model.with_tolerances(Some(&view.cluster.balance).filter(|balance| balance.enabled));
-            let search = Search::new(model, job.basis.scope.clone(), view.chunks.topics().collect());
+            let lost = self.dead_since.iter().filter(|(_, time)| now.duration_since(**time) >= RESTART_TIME);
+            let lost = lost.map(|(id, _)| *id).filter(|id| view.cluster.is_leaving(*id)).collect();
+            let scope = Scope { lost, ..job.basis.scope.clone() };
+            let search = Search::new(model, scope, view.chunks.topics().collect());
             (job.phase, job.replica_counts) = (Phase::Searching(Box::new(search)), replica_counts(view));
         }
         if let Phase::Searching(search) = &mut job.phase

@@ -23,6 +23,8 @@ const SLICE: usize = 20_000;
 pub(crate) struct Scope {
     /// Whether to empty the leaving brokers.
     pub(crate) drain: bool,
+    /// The leaving brokers that have been down for longer than a restart takes.
+    pub(crate) lost: BTreeSet<i32>,
     /// The brokers that should get their share. Data moves only onto them.
     pub(crate) joining: BTreeSet<i32>,
     /// Whether data may move between any brokers.
@@ -52,8 +54,10 @@ pub(crate) struct Move {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Pass {
     Evacuate,
-    /// Takes back a drain that does not fit, so that none of it starts.
+    /// Takes back a drain that does not fit, because a part of it would fill the volumes and free no broker.
     Revert,
+    /// After a revert, replaces as many replicas of lost brokers as fit, because each restores redundancy.
+    ReplaceLost,
     Separate,
     Shift(Round),
     Reorder,
@@ -136,11 +140,15 @@ impl Search {
     }
 
     /// Orders the topics for the next pass. A drain places the largest logs first, because they are the hardest
-    /// to fit. The other passes go by topic id, so that a new broker gets a mix of sizes.
+    /// to fit. If not all fit, the smallest come first. The other passes go by topic id, so that a new broker gets
+    /// a mix of sizes.
     fn begin_pass(&mut self) {
-        let by_size = self.passes.front() == Some(&Pass::Evacuate);
-        let size = |topic: &Topic| topic.partitions.first().filter(|_| by_size).map(|largest| largest.size);
-        self.topics.sort_by_key(|topic| (Reverse(size(topic)), topic.id));
+        let size = |topic: &Topic| topic.partitions.first().map(|largest| largest.size);
+        match self.passes.front() {
+            Some(Pass::Evacuate) => self.topics.sort_by_key(|topic| (Reverse(size(topic)), topic.id)),
+            Some(Pass::ReplaceLost) => self.topics.sort_by_key(|topic| (size(topic), topic.id)),
+            _ => self.topics.sort_by_key(|topic| topic.id),
+        }
         self.cursor = Cursor::default();
     }
 
@@ -154,6 +162,7 @@ impl Search {
         }
         let Some(topic) = self.topics.get_mut(cursor.topic).filter(|_| pass != Pass::ShiftLeaders) else {
             if self.passes.pop_front() == Some(Pass::Evacuate) && !self.blockers.missing_space.is_empty() {
+                self.passes.push_front(Pass::ReplaceLost);
                 self.passes.push_front(Pass::Revert);
             }
             self.begin_pass();
@@ -173,6 +182,9 @@ impl Search {
             }
             (Pass::Evacuate, Some(partition)) => drain(model, topic.id, partition, &mut self.blockers),
             (Pass::Revert, Some(partition)) => model.revert(partition),
+            (Pass::ReplaceLost, Some(partition)) if partition.mobility != Mobility::Paused => {
+                model.replace_lost(partition, &scope.lost)
+            }
             (Pass::Separate, Some(partition)) => model.separate(partition),
             (Pass::Reorder, Some(partition)) if scope.includes_leader(partition) => model.reorder(partition),
             (Pass::Reorder | Pass::ChooseSuccessors, Some(partition)) if scope.includes(partition) => {

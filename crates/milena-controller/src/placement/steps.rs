@@ -42,6 +42,21 @@ impl Model {
         }
     }
 
+    /// Replaces each replica on a `lost` broker if its copy fits.
+    pub(super) fn replace_lost(&mut self, partition: &mut Partition, lost: &BTreeSet<i32>) {
+        for position in 0..partition.replicas.len() {
+            if let Some(from) = partition.replicas.get(position).copied().filter(|id| lost.contains(id))
+                && let Some(to) =
+                    self.slot(partition, position).without_leaving().cheapest(Availability::Down)
+            {
+                self.replace(partition, position, to);
+                if self.missing_space(partition).next().is_some() {
+                    self.replace(partition, position, from);
+                }
+            }
+        }
+    }
+
     /// Moves followers out of nodes and zones that they share with other replicas.
     pub(super) fn separate(&mut self, partition: &mut Partition) {
         for position in (1..partition.replicas.len()).rev() {

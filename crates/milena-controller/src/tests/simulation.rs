@@ -262,6 +262,37 @@ fn drain_that_does_not_fit_starts_only_once_it_does() {
 }
 
 #[test]
+fn drain_of_a_lost_broker_makes_the_moves_that_fit() {
+    let mut sim = mostly_full(3);
+    ["tiny", "paused"].into_iter().for_each(|name| sim.create(name, 8, 3, 10));
+    sim.settle();
+    annotate(&mut sim.world, "paused", names::PAUSED, "true");
+    let hosted = |sim: &Simulation, broker| {
+        ["a", "tiny", "paused"]
+            .map(|name| sim.world.controller.chunks.topic_replicas(sim.world.id(name), broker))
+    };
+    sim.change(|cluster| cluster.leaving = [0, 1].into());
+    for _ in 0..2 {
+        sim.world.kill(0);
+        sim.settle();
+        sim.world.now += Duration::from_secs(12);
+        assert_eq!(sim.settle(), 0, "a restart must move nothing");
+        sim.start(0);
+        assert_eq!(sim.wait(1), 0);
+    }
+    sim.world.kill(0);
+    sim.wait(3);
+    assert!(matches!(hosted(&sim, 0), [1..20, 0, 4]), "{:?}", hosted(&sim, 0));
+    assert_eq!(hosted(&sim, 1), [20, 4, 4]);
+    assert!(sim.bytes()[&3] > 82 * GIB && sim.world.controller.drain_shortfall().is_some());
+    assert_eq!(sim.wait(2), 0);
+    annotate(&mut sim.world, "paused", names::PAUSED, "false");
+    sim.volume *= 2;
+    sim.wait(1);
+    sim.assert_spread();
+}
+
+#[test]
 fn drain_stops_if_logs_outgrow_its_plan() {
     let mut sim = mostly_full(3);
     sim.volume = 150 * GIB;

@@ -448,6 +448,21 @@ fn rebalance_repairs_a_topic_that_was_created_while_a_zone_was_down() {
 }
 
 #[test]
+fn rebalance_spreads_all_partitions_over_an_added_zone() {
+    for (zones, before, added) in [("ababc", 4, 1), ("ababcc", 4, 2), ("abababccc", 6, 3)] {
+        let mut sim = Simulation::new(before, zones);
+        (0..8).for_each(|topic| sim.create(&format!("t{topic}"), 8, 3, GIB));
+        sim.settle();
+        scale_out(&mut sim, added);
+        let lacks_zone = sim.states().any(|(_, state)| state.replicas.iter().all(|id| *id < before));
+        assert!(lacks_zone || added > 1);
+        sim.world.controller.request_rebalance(Some("start"));
+        sim.settle();
+        sim.assert_spread();
+    }
+}
+
+#[test]
 fn only_partitions_created_during_an_outage_are_spread_after_it() {
     for is_balanced in [true, false] {
         let mut sim = Simulation::new(6, "abc");

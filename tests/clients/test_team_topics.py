@@ -65,16 +65,25 @@ def test_connect_reserves_its_topics_until_it_is_deleted(cluster, team):
     team.wait_for_reason("kt/offsets", "Ready")
 
 
-def test_team_cannot_take_or_delete_the_schemas(cluster, team):
-    declare(team, "schemas", "_schemas", "NameReserved")
-    transfer(cluster, team, "schemas", "_schemas")
-    before = cluster.get("kt/schemas")["metadata"]["uid"]
+def test_team_controls_the_schemas_only_while_the_cluster_has_no_registry(cluster, team):
+    def delegates():
+        return [it["metadata"]["uid"] for it in cluster.get("kt")["items"] if it["spec"].get("topicName") == "_schemas"]
+
+    declare(team, "colliding", ".schemas", "NameReserved")
+    declare(team, "schemas", "_schemas")
+    cluster.milena("produce", "_schemas", stdin="precious\n")
+    topic_id = team.get("kt/schemas")["metadata"]["annotations"][TOPIC_ID]
+    team.kubectl("delete", "kt/schemas")
+    wait.until(lambda: "_schemas" in cluster.milena("topics", "deleted").stdout, "the soft deletion", every=0.5)
+    declare(team, "schemas", "_schemas", annotations={TOPIC_ID: topic_id})
+    assert "precious" in records(cluster, "_schemas")
+    (before,) = delegates()
     cluster.change("kc/demo", schemaRegistry={"port": wait.free_ports()})
     team.wait_for_reason("kt/schemas", "NameReserved")
     team.kubectl("delete", "kt/schemas")
     # The operator handles a namespace's changes in order.
     declare(team, "later", "later")
-    assert cluster.get("kt/schemas")["metadata"]["uid"] == before
+    assert delegates() == [before]
 
 
 @pytest.mark.parametrize("value", [1, {"ms": 1}])

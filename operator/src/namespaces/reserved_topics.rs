@@ -24,10 +24,10 @@ pub fn check_claim(inputs: &PlanInputs<'_>, original: &KafkaTopic, had_topic: bo
     });
     let cause = if topic.starts_with("__") || names::is_internal(&normalized) {
         "it starts with __ or collides with an internal topic".to_owned()
-    } else if is_used_by_brokers(inputs, &namespace, topic)
-        || (is_new_for_team && normalized == SCHEMAS_TOPIC)
-    {
+    } else if is_used_by_brokers(inputs, &namespace, topic) {
         format!("the schema registry uses {SCHEMAS_TOPIC}")
+    } else if is_new_for_team && normalized == SCHEMAS_TOPIC && topic != SCHEMAS_TOPIC {
+        format!("it collides with {SCHEMAS_TOPIC}")
     } else if let Some((_, (namespace, name))) = connect.filter(|_| is_new_for_team) {
         format!("the KafkaConnect {namespace}/{name} uses it")
     } else {

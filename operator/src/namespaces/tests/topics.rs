@@ -196,7 +196,7 @@ fn renamed_or_transferred_topic_is_restored_only_in_its_namespace() {
 #[test]
 fn topics_that_milena_uses_are_reserved() {
     for (at, topic, expected) in [
-        ("shop/a", "_schemas", "NameReserved"),
+        ("shop/a", "_schemas", "create"),
         ("shop/a", ".schemas", "NameReserved"),
         ("shop/a", "__consumer_offsets", "NameReserved"),
         ("shop/a", "_.transaction.state", "NameReserved"),
@@ -216,9 +216,12 @@ fn existing_schemas_topic_is_detached_if_the_cluster_has_a_registry() {
     let cache = |originals| kind_cache::<KafkaTopic>(originals, vec![delegate("shop/a", rest, |_| {})]);
     let declared = cache(vec![object("shop/a", "spec: {cluster: kafka/demo, topicName: _schemas}")]);
     let deleted = cache(Vec::new());
+    let new =
+        kind_cache(vec![object("shop/a", "spec: {cluster: kafka/demo, topicName: _schemas}")], Vec::new());
     with_inputs(&format!("{SELECTOR}, schemaRegistry: {{}}"), |inputs| {
         assert_eq!(words(&plan(inputs, &declared, &|_| TopicIdUse::Taken)), ["patch", "NameReserved"]);
         assert_eq!(words(&plan(inputs, &deleted, &|_| TopicIdUse::Taken)), ["patch"]);
+        assert_eq!(words(&plan(inputs, &new, &|_| TopicIdUse::Taken)), ["NameReserved"]);
         assert!(by_namespace(inputs, &declared).is_empty());
     });
     with_inputs(SELECTOR, |inputs| {

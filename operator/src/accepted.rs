@@ -8,6 +8,7 @@ use k8s_openapi::jiff::Timestamp;
 use kube::api::{Api, Patch, PatchParams};
 use kube::{Resource, ResourceExt as _};
 use milena_crds::accepted::{ACCEPTED_CONFIG, ACCEPTED_SPEC, Accepted, Recorded};
+use milena_crds::names::PAUSED;
 use milena_reasons::Reason;
 use milena_reasons::condition_type::RECORDED;
 use serde::de::DeserializeOwned;
@@ -97,7 +98,13 @@ pub fn condition<K: Recorded<Settings: PartialEq>>(
         ));
     }
     let (reason, mut message) = match is_paused {
-        true => (Reason::Paused, format!("{kept} while reconciliation is paused")),
+        true => (
+            Reason::Paused,
+            format!(
+                "{kept} while reconciliation is paused. To apply this spec, including access that it grants or \
+                 restores, end the pause: remove the annotation {PAUSED}"
+            ),
+        ),
         false => (Reason::SpecRefused, format!("{kept}: see the Ready condition")),
     };
     if has_waiting_revocation {

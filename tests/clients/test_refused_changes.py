@@ -553,6 +553,22 @@ def test_pause_stops_changes_but_keeps_clients_connected(cluster):
     wait.until(lambda: config(cluster, "topic/orders", "min.insync.replicas") == "1", every=0.5)
 
 
+def test_revert_of_a_lockout_says_to_end_the_pause(cluster):
+    def has_access():
+        return "orders" in cluster.milena("topics", check=None).stdout
+
+    cluster.kubectl("annotate", CLUSTER, "milena.dev/paused=true")
+    try:
+        cluster.change(CLUSTER, authorization={"superUsers": ["alice"]})
+        wait.until(lambda: "alice" in str(record_of(cluster.get(CLUSTER))) and not has_access(), every=0.5)
+        cluster.change(CLUSTER, authorization=None)
+        cluster.wait_for_advice(CLUSTER, "end the pause: remove the annotation milena.dev/paused")
+        assert not has_access()
+    finally:
+        cluster.kubectl("annotate", CLUSTER, "milena.dev/paused-")
+    wait.until(has_access, "the old access", every=0.5)
+
+
 @pytest.mark.parametrize("is_paused", [False, True], ids=["refused", "paused"])
 @pytest.mark.parametrize("user, listener", list(itertools.product(["keep", "remove", "replace"], repeat=2))[1:])
 def test_access_is_entirely_old_or_new(cluster, user, listener, is_paused):

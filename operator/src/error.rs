@@ -57,8 +57,12 @@ impl Error {
 /// Returns whether a message reports a rejection that need not have status 403 or 422. An admission webhook or
 /// policy chooses its own status.
 fn is_rejection(message: &str) -> bool {
-    is_malformed_apply(message)
-        || message.starts_with("admission webhook") && message.contains("denied the request")
+    is_malformed_apply(message) || is_admission_denial(message)
+}
+
+/// Returns whether an admission webhook or policy denied a request.
+pub fn is_admission_denial(message: &str) -> bool {
+    message.starts_with("admission webhook") && message.contains("denied the request")
         || message.contains("ValidatingAdmissionPolicy") && message.contains("denied request")
 }
 

@@ -303,6 +303,18 @@ def test_stateful_set_stays_unless_it_can_be_replaced(cluster, operation):
     assert snapshot(cluster) == before
 
 
+def test_status_explains_why_a_label_policy_blocks_volume_growth(running, name):
+    resource = f"kc/{name}"
+    running.apply("KafkaCluster", name, brokers=1, storage={"size": "1Gi"})
+    running.report_pods(name, 1, ready=0)
+    running.kubectl("label", f"sts/{name}", "team=shop")
+    with denied(running, "statefulsets", unless="'team' in object.metadata.labels"):
+        refuse(running, resource, storage={"size": "2Gi"})
+        running.wait_for_advice(resource, "re-creates the StatefulSet.*Labels.*exempt the operator.*'team' in")
+    running.wait_for_event(name, "VolumesGrow", "Normal")
+    running.kubectl("delete", resource)
+
+
 def test_volumes_grow_if_the_stateful_set_may_not_be_deleted(running, name):
     resource, claim = f"kc/{name}", f"data-{name}-0"
     running.apply_object("storage.k8s.io/v1", "StorageClass", name, provisioner="example", allowVolumeExpansion=True)

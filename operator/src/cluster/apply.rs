@@ -18,7 +18,7 @@ use super::validate::{Invalid, ResolvedCluster};
 use super::{Observed, roll, volumes};
 use crate::api::{MANAGER, with_timeout};
 use crate::context::Context;
-use crate::error::{Error, is_malformed_apply};
+use crate::error::{Error, is_admission_denial, is_malformed_apply};
 use crate::ownership::{self, Claim, ForeignMetadata};
 use crate::state::{Handle, OwnedName};
 
@@ -148,7 +148,14 @@ async fn dry_run_replacement(api: &Api<DynamicObject>, desired: &DesiredObject) 
         Err(Error::Refused(why)) if !is_malformed_apply(&why) => {}
         response => response?,
     }
-    dry_run_creation(api, &desired.object).await
+    dry_run_creation(api, &desired.object).await.map_err(|error| match error {
+        Error::Refused(why) if is_admission_denial(&why) => Error::Refused(format!(
+            "changing the volumes re-creates the StatefulSet, and an admission policy rejects the new one. Labels and \
+             annotations that you added are copied only after its creation, so exempt the operator from a policy \
+             that demands them: {why}"
+        )),
+        error => error,
+    })
 }
 
 /// Asks the API server whether an object can be created once its predecessor is deleted.

@@ -160,3 +160,31 @@ def test_withdrawal_lasts_until_the_external_route_is_back(demo):
     demo.kubectl("delete", "quota/slices")
     until(lambda: not is_withdrawn(), "the end of the withdrawal", every=1)
     assert external_brokers(demo) == BROKERS
+
+
+def test_ready_names_a_broker_that_a_pod_webhook_keeps_withdrawn(demo):
+    def is_webhook_failing():
+        try:
+            demo.kubectl("label", "--dry-run=server", "pod/demo-1", "a=b")
+        except AssertionError as error:
+            return "failed calling webhook" in str(error)
+        return False
+
+    webhook = {
+        "name": "pods.example.com",
+        "admissionReviewVersions": ["v1"],
+        "sideEffects": "None",
+        "clientConfig": {"service": {"namespace": demo.namespace, "name": "missing"}},
+        "rules": [{"apiGroups": [""], "apiVersions": ["v1"], "operations": ["UPDATE"], "resources": ["pods"]}],
+    }
+    kind = "ValidatingWebhookConfiguration"
+    demo.report_pods("demo", 3, ready=3)
+    with frozen(demo, 0):
+        wait_for_routes(demo, {1, 2})
+        demo.apply_object("admissionregistration.k8s.io/v1", kind, "pods", webhooks=[webhook])
+        until(is_webhook_failing, "the webhook", every=0.5)
+    message = demo.wait_for_reason("kc/demo", "BrokersNotReady")
+    assert "broker 0 stays withdrawn" in message and webhook["name"] in message
+    demo.kubectl("delete", kind, "pods")
+    wait_for_routes(demo, BROKERS)
+    demo.wait_for_reason("kc/demo", "Ready")

@@ -27,6 +27,8 @@ pub struct Reachability {
     renewed_at: Instant,
     /// Result of the last probe since the Lease was renewed.
     has_responded: Option<bool>,
+    /// Why the last attempt to restore the pod's label failed.
+    label_error: Option<String>,
 }
 
 impl Reachability {
@@ -148,10 +150,30 @@ impl Brokers {
 
     /// Records that a pod's label was written, unless the pod has been replaced since.
     pub fn apply_label(&mut self, broker: i32, uid: &str, has_label: bool) {
-        let pod = self.records.get_mut(&broker).and_then(|record| record.reachability.pod.as_mut());
-        if let Some(pod) = pod.filter(|pod| pod.uid == uid) {
+        let Some(record) = self.records.get_mut(&broker) else { return };
+        record.reachability.label_error = None;
+        if let Some(pod) = record.reachability.pod.as_mut().filter(|pod| pod.uid == uid) {
             pod.has_label = has_label;
         }
+    }
+
+    /// Records why a pod's label could not be restored. Returns whether this is the first such failure.
+    pub fn apply_label_error(&mut self, broker: i32, error: String) -> bool {
+        self.records
+            .get_mut(&broker)
+            .is_some_and(|record| record.reachability.label_error.replace(error).is_none())
+    }
+
+    /// Describes each broker that stays withdrawn because its pod cannot be updated.
+    pub fn label_errors(&self) -> impl Iterator<Item = String> {
+        self.records.iter().filter_map(|(id, record)| {
+            let pod = &record.running_pod().filter(|pod| !pod.has_label)?.name;
+            Some(format!(
+                "broker {id} stays withdrawn from its Services until the operator can label the pod {pod}; check the \
+                 admission webhooks and policies for pod updates: {}",
+                record.reachability.label_error.as_ref()?
+            ))
+        })
     }
 
     /// Returns the dead brokers that must be probed, because clients may still reach a broker that is only cut

@@ -119,7 +119,15 @@ impl PodLabeler {
         let patch = Patch::Merge(json!({ "metadata": { "uid": pod.uid, "labels": labels } }));
         match with_timeout(api.patch_metadata(&pod.name, &patch_params(), &patch)).await {
             Ok(_) | Err(Error::NotFound) => {}
-            Err(error) => return Err(error),
+            Err(error) => {
+                if has_label
+                    && !error.is_benign()
+                    && self.handle.state().brokers.apply_label_error(broker, error.to_string())
+                {
+                    self.handle.wake_objects.notify_one();
+                }
+                return Err(error);
+            }
         }
         self.handle.state().brokers.apply_label(broker, &pod.uid, has_label);
         self.handle.wake_objects.notify_one();

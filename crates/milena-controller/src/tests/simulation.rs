@@ -456,6 +456,8 @@ fn rebalance_spreads_all_partitions_over_an_added_zone() {
         scale_out(&mut sim, added);
         let lacks_zone = sim.states().any(|(_, state)| state.replicas.iter().all(|id| *id < before));
         assert!(lacks_zone || added > 1);
+        // The request changes the KafkaCluster, so a replica may return to a broker that it has left.
+        sim.change(|_| {});
         sim.world.controller.request_rebalance(Some("start"));
         sim.settle();
         sim.assert_spread();

@@ -47,7 +47,7 @@ reasons! {
         RollingUpdate => "Brokers are restarting one at a time.",
         ScalingDown => "Partitions are moving off the brokers to be removed.",
         ScaleDownBlocked => "A topic has more replicas than there would be brokers, is paused or is not restored yet, or the remaining volumes are too small.",
-        BrokersNotReady => "A broker of a running cluster is no longer ready.",
+        BrokersNotReady => "A broker of a running cluster is no longer ready, or stays withdrawn because its pod cannot be updated.",
         PodsRefused => "A quota or admission policy rejects the pods.",
         OfflinePartitions => "Partitions have no leader.",
         [Restoring] => "Partition states are being recovered.",
@@ -98,6 +98,7 @@ reasons! {
         Rebalancing => "Partitions are moving.",
         Rebalanced => "No move would improve the placement. Also the Event at the end of a rebalance.",
         InvalidRebalance => "The annotation `milena.dev/rebalance` is neither `preview` nor `start`.",
+        [Uneven] => "Pinned partitions keep a broker below its share. The message names them.",
     }
     "KafkaCluster: ObjectStorage" {
         Waiting => "No broker has reported yet.",

@@ -133,16 +133,15 @@ def wait_for_partition(address, topic, leader, isr):
     wait.until(has_state, f"leader {leader} with the ISR {isr}")
 
 
-def test_leader_that_hands_over_finishes_its_rewind(stale):
+def test_rewind_outlasts_a_reassignment(stale):
     admin, address = Admin(stale.bootstrap), stale.addresses[2]
     admin.commit("readers", "orders", 0, 10)
     order(stale, "stop", 0)
     elect_and_refill(stale)
-    order(stale, "start", 1)
-    wait_for_partition(address, "orders", 2, {1, 2})
+    topics = [{"Name": "orders", "Partitions": [{"PartitionIndex": 0, "Replicas": [3]}]}]
     with messages.Client(address) as client:
-        client.call("ElectLeaders", 2, TopicPartitions=[{"Topic": "orders", "Partitions": [0]}], TimeoutMs=60_000)
-    wait_for_partition(address, "orders", 1, {1, 2})
+        client.call("AlterPartitionReassignments", 0, Topics=topics, TimeoutMs=60_000)
+    wait_for_partition(address, "orders", 3, {3})
     order(stale, "start", 0)
     wait_committed(admin, readers=4)
 
@@ -159,6 +158,7 @@ def test_deposed_leader_does_not_undo_later_progress(tmp_path):
         admin.produce("events", numbered(4))
         cluster.stop("demo-2")
         admin.produce("events", numbered(6, "lost"))
+        admin.commit("idle", "events", 0, 10)
         for name in ("demo-0", "demo-1"):
             cluster.plane.kill(name)
         cluster.run_broker(2)
@@ -172,7 +172,7 @@ def test_deposed_leader_does_not_undo_later_progress(tmp_path):
         admin.commit("readers", "events", 0, 24)
         cluster.plane.processes["demo-2"].send_signal(signal.SIGCONT)
         wait.until(lambda: not saved.exists(), "the end of the rewind")
-        assert admin.committed("readers", "events") == 24
+        assert [admin.committed(group, "events") for group in ("readers", "idle")] == [24, 4]
 
 
 @pytest.mark.parametrize("stays", [False, True], ids=["returns", "stays"])

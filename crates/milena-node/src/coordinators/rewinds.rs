@@ -15,7 +15,7 @@ use futures::future::join_all;
 use milena_control::private_file;
 use milena_coordinators::share_state::SharePartitionKey;
 use milena_crds::{names::SHARE_STATE_TOPIC, partition::PartitionKey};
-use milena_replicas::{Partition, stalls::aside};
+use milena_replicas::{Partition, clock::now_ms, stalls::aside};
 use milena_storage::StateFile;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -24,7 +24,7 @@ use tracing::warn;
 
 use super::{Coordinators, KINDS, OFFSETS_TOPIC};
 use crate::node::Node;
-use request::{CoordinatorId, RecoveredLog};
+use request::{CoordinatorId, Origin, RecoveredLog};
 pub use request::{REWIND_TAG, decode_rewind_request, handle_rewind_request};
 
 /// Name of the file with the pending rewinds, in the first log directory.
@@ -103,16 +103,10 @@ async fn run(coordinators: &Coordinators) {
     loop {
         // The end of a wait for the bucket need not change the view.
         let is_recovering = node.view().hosted.replicas().any(|it| it.is_leader() && it.is_held());
-        if rewinds.add_recoveries(node) | rewinds.drop_outdated(node) {
+        if rewinds.add_recoveries(node) {
             rewinds.save(coordinators);
         }
-        // Keep watching during a slow attempt, because a deposed broker may be back in the ISR by its end.
-        let logs = rewinds.pending.iter().flat_map(|rewind| rewind.logs.clone()).collect();
-        let has_changed = tokio::select! {
-            has_progressed = rewinds.send(coordinators) => has_progressed,
-            Some(()) = wait_until_outdated(node, logs) => rewinds.drop_outdated(node),
-        };
-        if has_changed {
+        if rewinds.send(coordinators).await {
             rewinds.save(coordinators);
         }
         sleep(MIN_PAUSE).await;
@@ -122,15 +116,6 @@ async fn run(coordinators: &Coordinators) {
             else => return,
         }
     }
-}
-
-/// Waits until one of `logs` is outdated. Returns `None` if the broker stops first.
-async fn wait_until_outdated(node: &Node, logs: Vec<RecoveredLog>) -> Option<()> {
-    let mut views = node.view_changes();
-    while !logs.iter().any(|log| log.is_outdated(&node.view().image)) {
-        views.changed().await.ok()?;
-    }
-    Some(())
 }
 
 impl Rewinds {
@@ -144,7 +129,7 @@ impl Rewinds {
             partition: replica.index,
             leader_epoch,
             kept: replica.earliest_offset().map_or(0, |found| found.offset).min(end)..end,
-            leader: Some(node.id),
+            origin: Some(Origin { leader: node.id, time_ms: now_ms() }),
         })
     }
 
@@ -163,25 +148,6 @@ impl Rewinds {
         if !logs.is_empty() {
             self.pending.push(Rewind { logs, done: BTreeSet::new() });
         }
-        has_changed
-    }
-
-    /// Forgets the logs of partitions in which this broker has been deposed. Returns whether there were any.
-    fn drop_outdated(&mut self, node: &Node) -> bool {
-        let (view, mut has_changed) = (node.view(), false);
-        self.pending.retain_mut(|rewind| {
-            for log in rewind.logs.extract_if(.., |log| log.is_outdated(&view.image)) {
-                warn!(
-                    topic = log.topic,
-                    partition = log.partition,
-                    offset = log.kept.end,
-                    "lost leadership before all groups were rewound; groups that were beyond this offset may skip records"
-                );
-                has_changed = true;
-            }
-            has_changed |= rewind.logs.is_empty();
-            !rewind.logs.is_empty()
-        });
         has_changed
     }
 
@@ -252,8 +218,6 @@ fn load(node: &Node) -> io::Result<Vec<Rewind>> {
     for rewind in &mut pending {
         // If another broker leads, groups may have consumed new records for as long as this broker was down.
         rewind.logs.retain(|log| view.image.leader(&log.topic, log.partition).is_none_or(|id| id == node.id));
-        // Release 0.2.2 did not save the leader.
-        rewind.logs.iter_mut().for_each(|log| log.leader = Some(node.id));
     }
     Ok(pending)
 }

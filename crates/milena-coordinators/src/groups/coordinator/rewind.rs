@@ -50,8 +50,11 @@ impl<R> Coordinator<R> {
     ) -> HashMap<OffsetKey, (OffsetValue, &'a RecoveredLog)> {
         let beyond = |topic: &str, partition: i32, value: &OffsetValue| {
             let log = logs.get(value.topic_id.or_else(|| logs.topic_id(topic))?, partition)?;
-            (value.offset > log.kept.end && value.leader_epoch < log.leader_epoch)
-                .then(|| (value.clone(), log))
+            let may_predate_recovery = match value.leader_epoch {
+                ..0 => value.commit_timestamp_ms <= log.cutoff_ms,
+                epoch => epoch < log.leader_epoch,
+            };
+            (value.offset > log.kept.end && may_predate_recovery).then(|| (value.clone(), log))
         };
         let mut found = HashMap::new();
         for (group_id, slot) in &self.groups {

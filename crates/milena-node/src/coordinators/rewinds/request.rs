@@ -31,20 +31,25 @@ pub(super) struct RecoveredLog {
     pub partition: i32,
     pub leader_epoch: i32,
     pub kept: Range<i64>,
-    /// The broker that led in that epoch. Release 0.2.2 does not send it.
-    pub leader: Option<i32>,
+    /// Release 0.2.2 does not send this field.
+    pub origin: Option<Origin>,
+}
+
+/// The broker that recovered a log, and the Unix time of the recovery.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Origin {
+    pub leader: i32,
+    pub time_ms: i64,
 }
 
 impl RecoveredLog {
-    /// Returns whether the broker that recovered the log has been deposed. Groups may then have consumed its
-    /// successor's records for any length of time.
-    pub fn is_outdated(&self, image: &ClusterImage) -> bool {
-        let state = image.topic_by_id(self.topic_id).and_then(|topic| topic.partition(self.partition));
-        let (Some(state), Some(sender)) = (state, self.leader) else { return false };
-        // A leader that hands over stays in the ISR. It must finish the rewind, because its successor knows of none.
-        state.leader_epoch > self.leader_epoch
-            && state.leader.is_some()
-            && state.isr.iter().all(|member| member.broker != sender)
+    /// Returns the origin if another broker leads by now. Groups may then have consumed that broker's records for
+    /// any length of time.
+    fn deposed_origin(&self, image: &ClusterImage) -> Option<Origin> {
+        let state = image.topic_by_id(self.topic_id)?.partition(self.partition)?;
+        let leader = state.leader.filter(|_| state.leader_epoch > self.leader_epoch)?;
+        self.origin.filter(|origin| origin.leader != leader)
     }
 }
 
@@ -88,7 +93,7 @@ pub fn decode_rewind_request(request: &[u8]) -> Option<(Vec<(String, i32)>, Reco
     Some((ids, index_logs(&logs)))
 }
 
-fn index_logs<'a>(logs: impl IntoIterator<Item = &'a RecoveredLog>) -> RecoveredLogs {
+fn index_logs(logs: &[RecoveredLog]) -> RecoveredLogs {
     let mut recovered = RecoveredLogs::default();
     for log in logs {
         recovered.insert(&log.topic, log.topic_id, log.partition, log.leader_epoch, log.kept.clone());
@@ -101,8 +106,14 @@ async fn apply(
     ids: Vec<CoordinatorId>,
     logs: &[RecoveredLog],
 ) -> Vec<CoordinatorId> {
-    // A sender that was frozen or cut off does not know yet that it has been deposed.
-    let recovered = &index_logs(logs.iter().filter(|log| !log.is_outdated(&coordinators.node.view().image)));
+    let mut recovered = index_logs(logs);
+    for log in logs {
+        // A sender that was frozen or cut off does not know yet that it has been deposed.
+        if let Some(origin) = log.deposed_origin(&coordinators.node.view().image) {
+            recovered.keep_commits_after(log.topic_id, log.partition, origin.time_ms);
+        }
+    }
+    let recovered = &recovered;
     let results = ids.into_iter().map(|(topic, index)| async move {
         match topic.as_str() {
             OFFSETS_TOPIC => rewind_groups(coordinators, index, recovered).await?,

@@ -19,11 +19,15 @@ COORDINATOR_NOT_AVAILABLE = 15
 ELECTION_DELAY_SECONDS = 4
 
 
-def find_coordinator(demo, broker, key_type, key, software=None, error=0):
+def find_coordinator(demo, broker, key_type, key, software=None, error=0, version=2):
     with messages.Client(f"{HOSTS[broker]}:{demo.port}") as client:
         if software:
             client.call("ApiVersions", 3, ClientSoftwareName=software, ClientSoftwareVersion="1")
-        response = client.call("FindCoordinator", 2, Key=key, KeyType=key_type)
+        if version >= 4:
+            batch = client.call("FindCoordinator", version, CoordinatorKeys=[key], KeyType=key_type)
+            [response] = batch["Coordinators"]
+        else:
+            response = client.call("FindCoordinator", version, Key=key, KeyType=key_type)
     assert response["ErrorCode"] == error, response
     return response
 
@@ -59,6 +63,7 @@ def test_librdkafka_sends_offsets_to_the_next_coordinator(tmp_path, admin_of, so
         assert until(lambda: find_coordinator(demo, 0, GROUP, group, software))["NodeId"] == 2
         for other in ("milena", "kgo", None):
             find_coordinator(demo, 0, GROUP, group, other, error=COORDINATOR_NOT_AVAILABLE)
+        find_coordinator(demo, 0, GROUP, group, "my-app", error=COORDINATOR_NOT_AVAILABLE, version=4)
         demo.run_operator()
         if restarts:
             demo.run_broker(2)

@@ -24,15 +24,15 @@ use super::{Call, endpoint};
 const BATCHED: i16 = 4;
 /// First version that accepts share partition keys (KIP-932).
 const SHARE_KEYS: i16 = 6;
-/// Software names of the clients that recover better from an error than from the address of a dead broker.
-const NEED_LIVE_COORDINATOR: [&str; 6] = [
+/// Software names of the clients that recover better from an error than from the address of a dead broker, and
+/// that may send a version before [`BATCHED`].
+const NEED_LIVE_COORDINATOR: [&str; 5] = [
     // Our command and franz-go 1.18 retry the lookup, but not a failed connection.
     "milena",
     "kgo",
     // These wait for their connection timeout if a deleted pod's address drops packets.
     "apache-kafka-java",
     "sarama",
-    "platformatic-kafka",
     // Its admin client caches the dead coordinator.
     "kafka-python",
 ];
@@ -105,10 +105,11 @@ async fn find(call: &Call, peers: &Peers, key_type: i8, key: &StrBytes) -> Resul
 }
 
 /// Returns whether the client would fail, or fail over more slowly, if it were sent to a dead broker. That includes
-/// KafkaJS, kafka-go and aiokafka, which send no software name. librdkafka always sends a name.
+/// KafkaJS, kafka-go and aiokafka, which send no software name. librdkafka always sends a name, and at most version 2.
 fn needs_live_coordinator(call: &Call) -> bool {
     let software = call.peer().software.lock();
-    software.as_ref().is_none_or(|(name, _)| NEED_LIVE_COORDINATOR.contains(&name.as_str()))
+    call.head.api_version >= BATCHED
+        || software.as_ref().is_none_or(|(name, _)| NEED_LIVE_COORDINATOR.contains(&name.as_str()))
 }
 
 /// Validates a share partition key. Only brokers may look up share coordinators.

@@ -189,6 +189,17 @@ def test_fence_rejects_only_commits_that_removed_members_send(broker, name, prot
         assert member.group.commit(name, 0) == UNKNOWN_MEMBER_ID
 
 
+def test_proxied_reset_passes_the_fence_of_the_source(own_broker, name):
+    fill(own_broker, name)
+    member = ManualMember(own_broker, name, "classic")
+    force(own_broker, name, *NO_WAIT)
+    with mirroring(own_broker, name) as here:
+        here.has(own_broker, name)
+        milena(*reset_words(here, name, to=5))
+        assert StreamsGroup(here.bootstrap, name, subtopology(sources=[name])).commit(name, 0) == UNKNOWN_MEMBER_ID
+    assert member.committed() == 5
+
+
 @pytest.mark.long
 def test_aiokafka_skips_a_record(broker, name):
     admin = fill(broker, name)

@@ -100,8 +100,8 @@ def test_open_transactions_continue_after_cutover(source, name, brokers):
         wait.until(lambda: [Admin(here.bootstrap).committed(group, name) for group in groups] == [1, 2], "the offsets")
 
 
-@pytest.mark.parametrize("starts_at_source", [False, True])
-def test_delayed_commit_is_not_proxied(source, name, starts_at_source):
+@pytest.mark.parametrize(("starts_at_source", "commit"), [(False, True), (True, True), (False, False)])
+def test_delayed_end_is_not_proxied(source, name, starts_at_source, commit):
     Admin(source.bootstrap).create(name, partitions=2)
     with mirroring(source, name) as here, wire.Connection(here.bootstrap) as abandoned:
         here.has(source, name, BOTH)
@@ -111,7 +111,7 @@ def test_delayed_commit_is_not_proxied(source, name, starts_at_source):
         producer.server = here
         producer.write(name, b"aborted")
         with pytest.raises(ConnectionError):
-            abandoned.ask(END_TXN, 0, producer.head + bytes([True]))
+            abandoned.ask(END_TXN, 0, producer.head + bytes([commit]))
         assert producer.end(False) == 0
         assert values(source, name) == [b"committed"]
 

@@ -89,8 +89,14 @@ pub async fn handle(
     // A forced reset disrupts the group, so it applies to all partitions or to none.
     let is_rejected =
         commit.topics.is_empty() || (kind == CommitKind::ForcedReset && spread_error(&mut responses));
-    if !is_rejected && !fill_proxied(&mut responses, mirrors.relay.commit(&commit, None).await) {
-        fill(&mut responses, commit_to(call, coordinators, commit, kind).await);
+    if !is_rejected {
+        let proxied = match kind {
+            CommitKind::Ordinary => mirrors.relay.commit(&commit, None).await,
+            CommitKind::Reset | CommitKind::ForcedReset => mirrors.relay.reset(&commit).await,
+        };
+        if !fill_proxied(&mut responses, proxied) {
+            fill(&mut responses, commit_to(call, coordinators, commit, kind).await);
+        }
     }
     if caught_up.is_err() {
         retry_unknown(&mut responses);

@@ -284,20 +284,23 @@ pub async fn end(
         generation: if has_epoch { Generation::EpochPerTransaction } else { Generation::First },
         new_id: new_producer_id(),
     };
-    let proxy = async {
-        coordinators
+    let proxied =
+        mirrors.relay.end_on_connection(call.head.api_version, &request, producer_connection(call)).await;
+    if matches!(proxied, Err(NotProxied::Failed(_))) {
+        // The proxy rejects a delayed request, but cannot close its connection.
+        _ = coordinators
             .transactions
-            .with(&request.id, |coordinator, _, _| check_connection(call, coordinator, &request))
-            .await??;
-        mirrors.relay.end(call.head.api_version, &request).await.map(|next| end_response(next, 0))
-    };
+            .with(&request.id, |it, _, _| check_connection(call, it, &request))
+            .await;
+    }
+    let proxied = proxied.map(|next| end_response(next, 0));
     if let Some(response) =
-        proxied_response(proxy.await, |error| end_response(None, code(call, error, KNOWS_FENCED)))
+        proxied_response(proxied, |error| end_response(None, code(call, error, KNOWS_FENCED)))
     {
         return response;
     }
     let ended = coordinators.transactions.ask(&request.id, |coordinator, token, now_ms, effects| {
-        // Check again, because the next transaction may have begun while the request waited.
+        // Check under the lock, because the next transaction may have begun while the request waited.
         match check_connection(call, coordinator, &request) {
             Ok(()) => coordinator.end(&request, token, now_ms, effects),
             Err(error) => effects.replies.push((token, Err(error))),

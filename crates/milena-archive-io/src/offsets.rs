@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
+use bytes::Bytes;
 use futures::future::try_join_all;
 use kafka_protocol::{
     ResponseError,
@@ -12,6 +13,7 @@ use kafka_protocol::{
     },
     protocol::StrBytes,
 };
+use milena_admin::RESET_TAG;
 use milena_archive::catalog::{Committed, GroupOffsets};
 use milena_coordinators::groups::{
     Response,
@@ -168,8 +170,10 @@ pub(super) async fn commit(broker: &Services, group: &str, offsets: &GroupOffset
             let topic = OffsetCommitRequestTopic::default().with_name(TopicName(text(name)));
             topic.with_partitions(partitions.iter().map(partition).collect())
         });
-        let request =
-            OffsetCommitRequest::default().with_group_id(GroupId(text(group))).with_topics(topics.collect());
+        let request = OffsetCommitRequest::default()
+            .with_group_id(GroupId(text(group)))
+            .with_topics(topics.collect())
+            .with_unknown_tagged_field(RESET_TAG, Bytes::new());
         let response = broker.peers.ask(leader, OFFSET_COMMIT_VERSION, &request, TIMEOUT).await;
         let topics = response.map_err(|error| error.to_string())?.topics;
         return topics.iter().flat_map(|topic| &topic.partitions).try_for_each(|one| check(one.error_code));
@@ -201,7 +205,7 @@ pub(super) async fn commit(broker: &Services, group: &str, offsets: &GroupOffset
             // Accept the group even if the coordinator is at its memory limit and rejects new groups, because
             // this group is being restored from a backup.
             shard.refuse_new_groups(false);
-            shard.commit(request, token, now_ms, effects);
+            shard.commit_unfenced(request, token, now_ms, effects);
         })
         .await
     {

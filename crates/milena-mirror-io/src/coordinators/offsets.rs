@@ -7,6 +7,7 @@ use std::{
     sync::{Arc, atomic::Ordering},
 };
 
+use bytes::Bytes;
 use futures::future::try_join_all;
 use kafka_protocol::{
     ResponseError,
@@ -19,7 +20,7 @@ use kafka_protocol::{
     },
     protocol::StrBytes,
 };
-use milena_admin::Connection;
+use milena_admin::{Connection, RESET_TAG};
 use milena_coordinators::{
     Guard,
     groups::{
@@ -84,6 +85,20 @@ impl CoordinatorProxy {
         request: &CommitRequest,
         transaction: Option<InTransaction<'_>>,
     ) -> Result<Codes, NotProxied> {
+        self.proxy_commit(request, transaction, false).await
+    }
+
+    /// Proxies a reset by one of Milena's own tools, which passes the source's commit fence (safety rule 29).
+    pub async fn reset(&self, request: &CommitRequest) -> Result<Codes, NotProxied> {
+        self.proxy_commit(request, None, true).await
+    }
+
+    async fn proxy_commit(
+        &self,
+        request: &CommitRequest,
+        transaction: Option<InTransaction<'_>>,
+        is_reset: bool,
+    ) -> Result<Codes, NotProxied> {
         let group_id = request.group_id.as_str();
         if let Some(transaction) = transaction
             && let Some(codes) = self.commit_during_failback(request, transaction).await?
@@ -115,7 +130,7 @@ impl CoordinatorProxy {
                 None => {
                     let connection = call.connection.clone();
                     call.run(Box::pin(async {
-                        codes = commit(&connection, &mirrored).await?;
+                        codes = commit(&connection, &mirrored, is_reset).await?;
                         Ok(())
                     }))
                     .await?;
@@ -314,7 +329,11 @@ impl CoordinatorProxy {
 }
 
 /// Commits offsets at the source, and returns the error code of each partition.
-pub async fn commit(connection: &Connection, requested: &CommitRequest) -> milena_admin::Result<Codes> {
+pub async fn commit(
+    connection: &Connection,
+    requested: &CommitRequest,
+    is_reset: bool,
+) -> milena_admin::Result<Codes> {
     let newest = if requested.knows_group_id_not_found { i16::MAX } else { CLASSIC_COMMIT };
     let is_static = connection.version::<OffsetCommitRequest>(newest)? >= STATIC_COMMIT;
     let mut request = OffsetCommitRequest::default()
@@ -323,6 +342,9 @@ pub async fn commit(connection: &Connection, requested: &CommitRequest) -> milen
         .with_member_id(text(&requested.member_id))
         .with_group_instance_id(requested.group_instance_id.as_deref().filter(|_| is_static).map(text))
         .with_retention_time_ms(requested.retention_time_ms.unwrap_or(-1));
+    if is_reset {
+        request.unknown_tagged_fields.insert(RESET_TAG, Bytes::new());
+    }
     for topic in &requested.topics {
         let partitions = topic.partitions.iter().map(|one| {
             OffsetCommitRequestPartition::default()

@@ -308,7 +308,18 @@ impl CoordinatorProxy {
 
     /// Proxies EndTxn. Returns the producer's next id and epoch, if the source bumped the epoch.
     pub async fn end(&self, version: i16, request: &End) -> Result<Option<Producer>, NotProxied> {
-        match self.proxy_end(version, request).await {
+        self.end_on_connection(version, request, None).await
+    }
+
+    /// Works like [`Self::end`], but fails if the transaction uses a newer connection than `connection`
+    /// (safety rule 27).
+    pub async fn end_on_connection(
+        &self,
+        version: i16,
+        request: &End,
+        connection: Option<u64>,
+    ) -> Result<Option<Producer>, NotProxied> {
+        match self.proxy_end(version, request, connection).await {
             Err(NotProxied::Here) => {
                 self.end_locally(&request.id, Some(request.producer), request.is_commit).await
             }
@@ -316,7 +327,12 @@ impl CoordinatorProxy {
         }
     }
 
-    async fn proxy_end(&self, version: i16, request: &End) -> Result<Option<Producer>, NotProxied> {
+    async fn proxy_end(
+        &self,
+        version: i16,
+        request: &End,
+        connection: Option<u64>,
+    ) -> Result<Option<Producer>, NotProxied> {
         if matches!(
             self.stage_of(CoordinatorKind::Transaction, &request.id),
             None | Some((Stage::Returning, _))
@@ -326,7 +342,9 @@ impl CoordinatorProxy {
         let (counted, request) = (self.admit(&request.id).await?, request.clone());
         // Proxy the request in a separate task, which keeps running if the client disconnects. The outcome of
         // the transaction at the source is then always recorded in this cluster too.
-        tokio::spawn(async move { counted.0.end(version, request).await }).await.unwrap_or(Err(UNAVAILABLE))
+        tokio::spawn(async move { counted.0.end(version, request, connection).await })
+            .await
+            .unwrap_or(Err(UNAVAILABLE))
     }
 
     /// Proxies DescribeTransactions for one id. This cluster describes the id itself if the source cannot.
@@ -414,7 +432,22 @@ impl CoordinatorLink {
         call.check(response.error_code)
     }
 
-    async fn end(&self, version: i16, request: End) -> Result<Option<Producer>, NotProxied> {
+    /// Fails if the request may be meant for an earlier transaction. Call this after the last wait, during which the
+    /// next transaction may have begun.
+    async fn reject_delayed(&self, request: &End, connection: Option<u64>) -> Result<(), NotProxied> {
+        let Some(connection) = connection else { return Ok(()) };
+        let transactions = &self.relay.coordinators.transactions;
+        let is_delayed =
+            transactions.with(&request.id, |here, _, _| here.may_be_delayed(request, connection));
+        if is_delayed.await? { Err(UNAVAILABLE) } else { Ok(()) }
+    }
+
+    async fn end(
+        &self,
+        version: i16,
+        request: End,
+        connection: Option<u64>,
+    ) -> Result<Option<Producer>, NotProxied> {
         let id = request.id.clone();
         let ending = self.lock_ending(&id)?;
         self.resolve_commit(&ending).await?;
@@ -433,7 +466,10 @@ impl CoordinatorLink {
         let route = EndRoute::of(here.as_ref(), &request, self.is_mirrored(&self.image()));
         let is_open = match route {
             EndRoute::Here => return Err(NotProxied::Here),
-            EndRoute::Commit => return self.commit(&ending, &request).await,
+            EndRoute::Commit => {
+                self.reject_delayed(&request, connection).await?;
+                return self.commit(&ending, &request).await;
+            }
             EndRoute::Abort => true,
             EndRoute::Forward { .. } => false,
         };
@@ -444,6 +480,7 @@ impl CoordinatorLink {
             return Err(Error::ConcurrentTransactions.into());
         }
         let mut call = self.call(CoordinatorKind::Transaction, &id).await?;
+        self.reject_delayed(&request, connection).await?;
         let response =
             call.ask(&probe(&id, request.producer).with_committed(request.is_commit), version).await?;
         if route.is_local_retry(request.is_commit, response.error_code) {

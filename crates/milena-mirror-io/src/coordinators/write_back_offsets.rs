@@ -127,7 +127,7 @@ impl CoordinatorLink {
             knows_group_id_not_found: false,
             topics,
         };
-        let code = commit(&connection, &request).await?.into_values().find(|code| *code != 0);
+        let code = commit(&connection, &request, true).await?.into_values().find(|code| *code != 0);
         check(code.unwrap_or(0), &format!("group {}", group.id))?;
         Ok(true)
     }

@@ -42,7 +42,7 @@ use certificate::Signer;
 use credentials::Entries;
 use decide::{Step, UserProblem};
 
-pub use password::jaas_config;
+pub use password::{jaas_config, read_password};
 
 /// Maximum number of users reconciled concurrently.
 const CONCURRENT_USERS: usize = 16;

@@ -32,8 +32,8 @@ use crate::delegates::CONNECTION_COMPONENT;
 use crate::delegates::registry::{DelegateCache, lock};
 use crate::error::Error;
 use crate::ownership::Owner;
-use crate::secrets::{POLL_INTERVAL, name_taken, rbac, text};
-use crate::users::jaas_config;
+use crate::secrets::{POLL_INTERVAL, name_taken, rbac};
+use crate::users::{jaas_config, read_password};
 use crate::watch::{Change, ObjectName, Watch, deliver, name_of};
 
 const PASSWORD: &str = "password";
@@ -284,10 +284,10 @@ async fn choose_password(
     found: Option<&Secret>,
     source: &Secret,
 ) -> Result<Result<String, Rejection>, Error> {
-    // Strip the trailing newline that text editors append to a password.
     let read = |secret: &Secret, key: &str| {
-        let text = text(secret, key)?;
-        Some(text.trim_end_matches(['\r', '\n']).to_owned()).filter(|password| !password.is_empty())
+        read_password(secret, key, user, Some(source))
+            .map_err(|message| Rejection::new(Reason::PasswordNotFound, message))
+            .transpose()
     };
     let (namespace, own) = name_of(user);
     if let Some(SecretKey { name, key }) = password_reference(user) {
@@ -295,12 +295,12 @@ async fn choose_password(
         let is_name = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-".contains(&byte))
             && name.starts_with(|first: char| first.is_ascii_alphanumeric());
         let secret = if is_name { with_timeout(api.get_opt(name)).await? } else { None };
-        return Ok(secret.and_then(|secret| read(&secret, key)).ok_or_else(|| {
+        return Ok(secret.and_then(|secret| read(&secret, key)).unwrap_or_else(|| {
             let message = format!(
                 "the namespace {namespace} has no Secret {name} with a value for the key {key}: create \
                      it"
             );
-            Rejection::new(Reason::PasswordNotFound, message)
+            Err(Rejection::new(Reason::PasswordNotFound, message))
         }));
     }
     if found.is_none() && user.status.as_ref().is_some_and(|status| status.secret.is_some()) {
@@ -314,7 +314,7 @@ async fn choose_password(
         return Ok(Ok(Alphanumeric.sample_string(&mut rand::rng(), PASSWORD_LENGTH)));
     }
     let known = found.and_then(|found| read(found, PASSWORD)).or_else(|| read(source, PASSWORD));
-    known.map(Ok).ok_or(Error::Conflict)
+    known.ok_or(Error::Conflict)
 }
 
 /// Writes the Secret with this content and the user as its owner. Other labels and annotations are kept.

@@ -1,5 +1,6 @@
 //! Manages a user's password: the Secret for applications, and the hashes for brokers.
 
+use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt as _;
 use milena_auth::scram::user_credentials;
 use milena_crds::KafkaUser;
@@ -38,16 +39,16 @@ pub async fn sync_password(
     let claim = found.as_ref().map(|found| owner.claim(found, Component::User));
     let own = found.as_ref().filter(|_| claim != Some(Claim::Foreign));
     let source = user.spec.authentication.as_ref().and_then(|how| how.password.as_ref());
-    let password = match source {
-        Some(source) => match read_referenced_password(secrets, &source.value_from.secret_key_ref).await? {
-            Ok(password) => password,
-            Err(problem) => return Ok(Err(problem)),
-        },
-        None => {
-            let own = own.and_then(|own| text(own, "password")).map(|own| without_line_end(&own));
-            own.filter(|own| !own.is_empty())
-                .unwrap_or_else(|| Alphanumeric.sample_string(&mut rand::rng(), LENGTH))
+    let password = match (source, own) {
+        (Some(source), _) => {
+            read_referenced_password(secrets, &source.value_from.secret_key_ref, user, own).await?.map(Some)
         }
+        (None, Some(secret)) => read_password(secret, "password", user, own),
+        (None, None) => Ok(None),
+    };
+    let password = match password {
+        Ok(password) => password.unwrap_or_else(|| Alphanumeric.sample_string(&mut rand::rng(), LENGTH)),
+        Err(message) => return Ok(Err(UserProblem::new(Reason::PasswordNotFound, message))),
     };
     let data = vec![("password", password.clone()), ("sasl.jaas.config", jaas_config(&user_name, &password))];
     let is_so = |found: &&_| data.iter().all(|(key, wanted)| text(found, key).as_ref() == Some(wanted));
@@ -70,18 +71,38 @@ pub async fn sync_password(
     Ok(Ok(Some(NewPassword { secret: SecretMetadata::of(&secret.metadata), entry })))
 }
 
-/// Strips the trailing newline that editors append.
-fn without_line_end(text: &str) -> String {
-    text.trim_end_matches(['\r', '\n']).to_owned()
+/// Reads a password without the byte order mark and the trailing newline that editors add. Returns `None` if it is
+/// missing or empty. `written` is the Secret that the operator maintains for the user.
+pub fn read_password(
+    secret: &Secret,
+    key: &str,
+    user: &KafkaUser,
+    written: Option<&Secret>,
+) -> Result<Option<String>, String> {
+    let Some(bytes) = secret.data.as_ref().and_then(|data| data.get(key)) else { return Ok(None) };
+    let in_effect = written.and_then(|written| text(written, "sasl.jaas.config"));
+    let password = match str::from_utf8(&bytes.0).map(|text| text.trim_end_matches(['\r', '\n'])) {
+        // Clients that mount the Secret send these bytes, so cleaning up a password in use would lock them out.
+        Ok(password) if in_effect == Some(jaas_config(&user.user_name(), password)) => password,
+        // UTF-16 without a byte order mark can be valid UTF-8.
+        Ok(password) if !password.contains('\0') => password.trim_start_matches('\u{feff}'),
+        _ => {
+            let name = secret.name_any();
+            return Err(format!("the key {key} of the Secret {name} is not UTF-8 text: save it as UTF-8"));
+        }
+    };
+    Ok((!password.is_empty()).then(|| password.to_owned()))
 }
 
 /// Reads a user-provided password.
 async fn read_referenced_password(
     secrets: &Secrets<'_>,
     source: &SecretKey,
-) -> Result<Result<String, UserProblem>, Error> {
+    user: &KafkaUser,
+    written: Option<&Secret>,
+) -> Result<Result<String, String>, Error> {
     let SecretKey { name, key } = source;
-    let problem = |message| Ok(Err(UserProblem::new(Reason::PasswordNotFound, message)));
+    let problem = |message| Ok(Err(message));
     let secret = match secrets.get(name).await {
         Ok(Some(secret)) => secret,
         Ok(None) => {
@@ -92,9 +113,8 @@ async fn read_referenced_password(
         Err(Error::Refused(why)) => return problem(why),
         Err(error) => return Err(error),
     };
-    let password = text(&secret, key).map(|text| without_line_end(&text));
-    match password.filter(|password| !password.is_empty()) {
-        Some(password) => Ok(Ok(password)),
+    match read_password(&secret, key, user, written).transpose() {
+        Some(password) => Ok(password),
         None => problem(format!("the Secret {name} has no value for the key {key}")),
     }
 }

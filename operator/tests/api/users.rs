@@ -88,7 +88,7 @@ pub async fn passwords_and_certificates(plane: &ControlPlane) {
     .await;
     let (_, message) = fixture.wait_for_reason("bob", "PasswordNotFound").await;
     assert!(message.contains("no Secret given: create it"), "{message}");
-    fixture.put("given", json!({ "word": "open sesame\n" })).await;
+    fixture.put("given", json!({ "word": "\u{feff}open sesame\n" })).await;
     fixture.wait_for_password("Bob B.", "open sesame").await;
     // A changed spec does not wait for the next poll of that Secret.
     fixture.put("rotated", json!({ "word": "new" })).await;
@@ -96,6 +96,21 @@ pub async fn passwords_and_certificates(plane: &ControlPlane) {
     let rotated = json!({ "spec": { "authentication": { "password": password } } });
     fixture.users.patch("bob", &PatchParams::default(), &Patch::Merge(rotated)).await.unwrap();
     fixture.wait_for_password("Bob B.", "new").await;
+
+    // A password that is already in effect keeps its byte order mark, and UTF-16 is refused.
+    let generated = json!({ "cluster": "demo", "authentication": { "type": "scram-sha-512" } });
+    apply(client, "KafkaUser", "windows", generated).await;
+    fixture.wait_for_reason("windows", "Ready").await;
+    let secret = fixture.secrets.get("windows").await.unwrap();
+    let jaas = text(&secret, "sasl.jaas.config")
+        .unwrap()
+        .replace(&text(&secret, "password").unwrap(), "\u{feff}old");
+    fixture.put("windows", json!({ "password": "\u{feff}old", "sasl.jaas.config": jaas })).await;
+    fixture.wait_for_password("windows", "\u{feff}old").await;
+    fixture.put("windows", json!({ "password": "a\0b\0" })).await;
+    assert!(fixture.wait_for_reason("windows", "PasswordNotFound").await.1.contains("save it as UTF-8"));
+    fixture.put("windows", json!({ "password": "\u{feff}new" })).await;
+    fixture.wait_for_password("windows", "new").await;
 
     // A user's certificate is signed by the CA whose certificate is in the same Secret.
     apply(client, "KafkaUser", "carol", json!({ "cluster": "demo", "authentication": { "type": "tls" } }))

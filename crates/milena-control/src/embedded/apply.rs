@@ -206,7 +206,7 @@ fn apply_mirror(
 fn check_user(store: &Store, manifests: &[Manifest], user: &KafkaUser) -> Result<(), String> {
     let name = user.metadata.name.as_deref().unwrap_or_default();
     let refused = |error: String| format!("KafkaUser {name}: {error}");
-    password(manifests, user).map_err(refused)?;
+    password(manifests, user, |_| false).map_err(refused)?;
     match store.user(name) {
         Some(old) if old.user_name() != user.user_name() => Err(refused(format!(
             "the user's name cannot change from '{}' to '{}'",
@@ -255,21 +255,26 @@ fn apply_user(store: &mut Store, manifests: &[Manifest], user: &KafkaUser) -> Re
     for name in &generated {
         store.remove_user(name).map_err(|error| error.to_string())?;
     }
-    if let Some(password) = password(manifests, user)? {
-        let user = user.user_name();
-        if !store.credentials_of(&user).is_some_and(|known| is_password_for_all(known, &password)) {
-            is_new = true;
-            let new = user_credentials(&user, &password, rand::random());
-            let edit: CredentialEdit = Box::new(move |credentials| *credentials = new.clone());
-            store.alter_credentials(&user, &edit).map_err(|error| error.to_string())?;
-        }
+    let user_name = user.user_name();
+    let is_in_effect = |password: &str| {
+        store.credentials_of(&user_name).is_some_and(|known| is_password_for_all(known, password))
+    };
+    if let Some(password) = password(manifests, user, is_in_effect)?.filter(|it| !is_in_effect(it)) {
+        is_new = true;
+        let new = user_credentials(&user_name, &password, rand::random());
+        let edit: CredentialEdit = Box::new(move |credentials| *credentials = new.clone());
+        store.alter_credentials(&user_name, &edit).map_err(|error| error.to_string())?;
     }
     let what = if old.is_none() { "created" } else { "configured" };
     Ok(is_new.then(|| format!("kafkauser/{name} {what}")))
 }
 
 /// Returns the user's password, if its authentication type needs one.
-fn password(manifests: &[Manifest], user: &KafkaUser) -> Result<Option<String>, String> {
+fn password(
+    manifests: &[Manifest],
+    user: &KafkaUser,
+    is_in_effect: impl Fn(&str) -> bool,
+) -> Result<Option<String>, String> {
     let Some(authentication) = &user.spec.authentication else { return Ok(None) };
     match authentication.kind {
         UserAuthenticationType::ScramSha256 | UserAuthenticationType::ScramSha512 => {}
@@ -290,10 +295,12 @@ fn password(manifests: &[Manifest], user: &KafkaUser) -> Result<Option<String>, 
     let value = data.and_then(|data| data.get(key));
     let value = value
         .ok_or_else(|| format!("there is no Secret {name} with the key {key} among the applied files"))?;
-    let password = text::decode(value.0.clone()).ok();
     // Trim the trailing newline that editors add, as the operator does in Kubernetes.
-    let password = password.map(|password| password.trim_end_matches(['\r', '\n']).to_owned());
-    password
+    let [raw, decoded] = [String::from_utf8(value.0.clone()).ok(), text::decode(value.0.clone()).ok()]
+        .map(|password| Some(password?.trim_end_matches(['\r', '\n']).to_owned()));
+    // A password in use keeps its byte order mark, because clients send it.
+    raw.filter(|raw| Some(raw) != decoded.as_ref() && is_in_effect(raw))
+        .or(decoded)
         .filter(|password| !password.is_empty())
         .map(Some)
         .ok_or_else(|| format!("{key} of Secret {name} is empty or not valid UTF-8"))

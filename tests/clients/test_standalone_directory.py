@@ -245,8 +245,11 @@ def test_invalid_edits_cannot_be_confirmed(start_broker, has_copies):
     broker.stop()
     for file, old, new, cause in [
         ("kafkatopics/t.yaml", "'-1'", "365d", "retention.ms"),
-        ("kafkatopics/t.yaml", "  config:", "  configs:", "no such field"),
-        ("kafkatopics/t.yaml", "  uid: .*\n", "", "must be a UUID"),
+        ("kafkatopics/t.yaml", "  config:", "  configs:", "no (such )?field"),
+        ("kafkatopics/t.yaml", "  uid: .*\n", "", "metadata.uid"),
+        ("kafkatopics/t.yaml", "name: t", "name: u", "metadata.name .*differs"),
+        ("kafkaclusters/milena.yaml", "name: milena", "name: dev", "metadata.name .*differs"),
+        ("kafkaclusters/milena.yaml", "uid: .*", "uid: x", "metadata.uid"),
         ("settings/brokers.yaml", "'-1'", "365d", "log.retention.ms"),
         ("kafkaclusters/milena.yaml", '"-1"', '"365d"', "startup-config is invalid"),
     ]:
@@ -268,9 +271,35 @@ def test_copied_topic_file_needs_its_own_name_and_id(own_broker):
     copy = own_broker.data_dir / OBJECTS / "kafkatopics/u.yaml"
     text = copy.with_name("t.yaml").read_text()
     with_new_id = re.sub(r"uid: \w+", "uid: 00000000", text)
-    for content, cause in [(text.replace("name: t", "name: u"), "metadata.uid"), (with_new_id, "metadata.name")]:
+    for content, cause in [
+        (text.replace("name: t", "name: u"), r"t\.yaml both have metadata.uid .* either file"),
+        (with_new_id, "differs from the file's name"),
+    ]:
         copy.write_text(content)
-        assert_cannot_be_confirmed(own_broker, copy, rf"u\.yaml .* same {cause} .*t\.yaml")
+        assert_cannot_be_confirmed(own_broker, copy, rf"u\.yaml .*{cause}")
     edit(own_broker, "kafkatopics/u.yaml", "name: t", "name: u")
     own_broker.start()
     assert (count(own_broker), cli(own_broker, "consume", "u")) == (3, "")
+
+
+def test_new_id_or_renamed_file_cannot_be_confirmed(own_broker):
+    fill(own_broker)
+    own_broker.stop()
+    path = edit(own_broker, "kafkatopics/t.yaml", r"uid: \w+", "uid: 00000000")
+    assert_cannot_be_confirmed(own_broker, path, "metadata.uid differs")
+    path = edit(own_broker, "kafkaclusters/milena.yaml", "name: milena", "name: dev")
+    assert_cannot_be_confirmed(own_broker, path.rename(path.with_stem("dev")), "metadata.name differs")
+
+
+@pytest.mark.parametrize("has_copies", [True, False])
+def test_files_of_releases_without_checksums_open(own_broker, has_copies):
+    fill(own_broker)
+    cli(own_broker, "quotas", "set", "user/User:a", "producer_byte_rate=100")
+    own_broker.stop()
+    if not has_copies:
+        shutil.rmtree(own_broker.data_dir / OBJECTS / ".saved")
+        edit(own_broker, "kafkatopics/t.yaml", "spec:\n", "spec:\n  config: {segment.bytes: '1'}\n")
+    for path in own_broker.data_dir.rglob("*.yaml"):
+        path.write_text(re.sub("#crc32c.*\n", "", path.read_text()))
+    own_broker.start()
+    assert count(own_broker) == 3

@@ -3,17 +3,19 @@
 //! A checksum cannot tell an edit from damage, so the file is compared with the version that Milena saved. A
 //! change is accepted if it is valid, cannot delete records, and does not look like damage (safety rule 25).
 //! An invalid file cannot be confirmed, because brokers would replace its invalid configs with the defaults.
+//! Neither can a changed name or ID, which would detach the records.
 
 use std::path::Path;
 
 use milena_crds::{
     GROUP, KafkaCluster, KafkaTopic, KafkaUser,
     names::TOPIC_ID,
-    settings::{self, Config, retention},
+    settings::{self, Config, SettingError, retention},
     user::SharedQuotas,
 };
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
+use uuid::Uuid;
 
 use super::{
     manifest,
@@ -24,11 +26,23 @@ use crate::cluster::Settings;
 
 /// An object that users may edit in the data directory.
 pub trait Editable: Serialize + DeserializeOwned {
+    /// Whether a mistake in such an object can delete records.
+    const AFFECTS_RECORDS: bool = true;
+
     /// Returns why the change from `saved` needs a confirmation. `inherited` has the broker configs that apply
     /// unless this object overrides them.
     fn check_edit(&self, saved: &Self, inherited: &Settings) -> Result<(), String>;
 
-    /// Checks what the validation of manifests does not cover.
+    /// Checks all rules for new objects. They are stricter than those of the Kafka API and of earlier releases.
+    fn validate_strictly(value: &Value) -> Result<(), String> {
+        if value.get("spec").is_some() {
+            manifest::parse(Path::new(""), &yaml::write(value)?)
+                .map_err(|error| error.field + &error.message)?;
+        }
+        Ok(())
+    }
+
+    /// Checks the fields in which a mistake endangers records.
     fn validate(&self) -> Result<(), String> {
         Ok(())
     }
@@ -36,19 +50,36 @@ pub trait Editable: Serialize + DeserializeOwned {
     /// Describes the names and IDs that no other object of this kind may have. By default, a kind has only
     /// one object.
     fn identifiers(&self) -> Vec<String> {
-        vec!["purpose".to_owned()]
+        vec!["a kind that allows only one file".to_owned()]
     }
 }
 
-/// Parses and validates an edited file. `saved` is its previous version, if there is one.
-pub fn parse<T: Editable>(saved: Option<&str>, edited: &str) -> Result<T, String> {
+/// Parses and validates the edited file `name`. `saved` is its previous version, if there is one.
+pub fn parse<T: Editable>(
+    name: &str,
+    saved: Option<&str>,
+    edited: &str,
+    has_checksum: bool,
+) -> Result<T, String> {
     let mut value: Value = yaml::read(edited)?;
-    if let Some(saved) = saved {
-        restore_empty_collections(&yaml::read(saved)?, &mut value);
+    let saved: Option<Value> = saved.map(yaml::read).transpose()?;
+    // Releases up to 0.2.0 write no checksum, and leave the saved copy behind if they re-create an object.
+    let created = |object: &Value| object.pointer("/metadata/creationTimestamp").map(Value::to_string);
+    let saved = saved.filter(|saved| has_checksum || created(&value) <= created(saved));
+    if let Some(saved) = &saved {
+        restore_empty_collections(saved, &mut value);
+        check_identity(saved, &value)?;
     }
-    if value.get("spec").is_some() {
-        manifest::parse(Path::new(""), &yaml::write(&value)?)
-            .map_err(|error| error.field + &error.message)?;
+    // Whatever Milena may have written itself must open.
+    if saved.map_or(has_checksum, |saved| T::validate_strictly(&saved).is_ok()) {
+        T::validate_strictly(&value)?;
+    } else if !T::AFFECTS_RECORDS {
+        return yaml::object(&value);
+    }
+    if let Some(own) = value.pointer("/metadata/name").filter(|own| own.as_str() != Some(name)) {
+        return Err(format!(
+            "metadata.name ({own}) differs from the file's name, and resources cannot be renamed"
+        ));
     }
     let object: T = yaml::object(&value)?;
     // Other releases write other fields to the status.
@@ -69,7 +100,7 @@ pub fn review<T: Editable>(saved: &str, edited: &str, inherited: &Settings) -> R
     }
     let (old, mut new): (Value, Value) = (yaml::read(saved)?, yaml::read(edited)?);
     restore_empty_collections(&old, &mut new);
-    check_identity(&old, &new)?;
+    check_annotations(&old, &new)?;
     // As in Kubernetes, an edit does not change the status.
     if let Some(fields) = new.as_object_mut() {
         fields.remove("status");
@@ -106,7 +137,7 @@ fn flipped_byte(saved: &str, edited: &str) -> Option<[u8; 2]> {
         .then_some([old, new])
 }
 
-/// Rejects changes to the fields that tie a resource to its data, and to Milena's own annotations.
+/// Rejects changes to the fields that tie a resource to its data.
 fn check_identity(old: &Value, new: &Value) -> Result<(), String> {
     for field in ["kind", "metadata.name", "metadata.uid", "spec.cluster", "spec.topicName"] {
         let pointer = format!("/{}", field.replace('.', "/"));
@@ -114,6 +145,12 @@ fn check_identity(old: &Value, new: &Value) -> Result<(), String> {
             return Err(format!("{field} differs, which can detach the resource from its data"));
         }
     }
+    let [old, new] = [old, new].map(|object| object.pointer("/metadata/annotations")?.get(TOPIC_ID));
+    if old == new { Ok(()) } else { Err(format!("the annotation {TOPIC_ID} differs")) }
+}
+
+/// Rejects changes to Milena's own annotations.
+fn check_annotations(old: &Value, new: &Value) -> Result<(), String> {
     let [old, new] = [old, new].map(|object| {
         object.pointer("/metadata/annotations").and_then(Value::as_object).cloned().unwrap_or_default()
     });
@@ -126,7 +163,10 @@ impl Editable for KafkaTopic {
     fn validate(&self) -> Result<(), String> {
         self.own_id().ok_or("metadata.uid must be a UUID, such as `uuidgen` prints")?;
         self.topic_id().ok_or_else(|| format!("the annotation {TOPIC_ID} must be a topic ID"))?;
-        Ok(())
+        if self.spec.partitions < 1 || self.spec.replicas.is_some_and(|replicas| replicas < 1) {
+            return Err("spec.partitions and spec.replicas must be at least 1".to_owned());
+        }
+        validate_retention(&self.spec.config, settings::check_topic)
     }
 
     fn identifiers(&self) -> Vec<String> {
@@ -157,6 +197,9 @@ impl Editable for KafkaTopic {
 
 impl Editable for KafkaCluster {
     fn validate(&self) -> Result<(), String> {
+        let uid = self.metadata.uid.as_deref().unwrap_or_default();
+        Uuid::parse_str(uid).map_err(|_| "metadata.uid must be the cluster's UUID")?;
+        Settings::of(&self.spec).validate()?;
         let Some(text) = self.metadata.annotations.as_ref().and_then(|all| all.get(STARTUP_CONFIG)) else {
             return Ok(());
         };
@@ -177,10 +220,18 @@ impl Editable for KafkaCluster {
 
 impl Editable for Settings {
     fn validate(&self) -> Result<(), String> {
-        for config in self.own.values().chain([&self.all]) {
+        self.own
+            .values()
+            .chain([&self.all])
+            .try_for_each(|config| validate_retention(config, settings::check_broker))
+    }
+
+    fn validate_strictly(value: &Value) -> Result<(), String> {
+        let object: Self = yaml::object(value)?;
+        for config in object.own.values().chain([&object.all]) {
             settings::check_broker_config(config).map_err(|error| error.to_string())?;
         }
-        for (name, value) in self.groups.values().flatten() {
+        for (name, value) in object.groups.values().flatten() {
             settings::check_group(name, value.as_str()).map_err(|error| error.to_string())?;
         }
         Ok(())
@@ -196,6 +247,8 @@ impl Editable for Settings {
 }
 
 impl Editable for KafkaUser {
+    const AFFECTS_RECORDS: bool = false;
+
     fn identifiers(&self) -> Vec<String> {
         self.metadata.name.iter().map(|name| format!("metadata.name ({name})")).collect()
     }
@@ -206,6 +259,8 @@ impl Editable for KafkaUser {
 }
 
 impl Editable for SharedQuotas {
+    const AFFECTS_RECORDS: bool = false;
+
     fn check_edit(&self, _saved: &Self, _inherited: &Settings) -> Result<(), String> {
         Ok(())
     }
@@ -218,6 +273,18 @@ fn check_access(versions: [impl Serialize; 2]) -> Result<(), String> {
         Some(_) => Err("a single bit of the authorization differs, which suggests disk damage".to_owned()),
         None => Ok(()),
     }
+}
+
+/// Validates the configs that decide which records are kept.
+fn validate_retention(
+    config: &Config,
+    check: fn(&str, &str) -> Result<(), SettingError>,
+) -> Result<(), String> {
+    const SUBJECTS: [&str; 4] = ["retention", "cleanup", "compaction", "remote"];
+    config
+        .iter()
+        .filter(|(name, _)| SUBJECTS.iter().any(|subject| name.contains(subject)))
+        .try_for_each(|(name, value)| check(name, value.as_str()).map_err(|error| error.to_string()))
 }
 
 fn check_retention(keys: &[&str], configs: [&Config; 2], defaults: &Config) -> Result<(), String> {

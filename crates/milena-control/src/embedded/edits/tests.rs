@@ -132,3 +132,12 @@ fn deletion_of_the_only_config_can_be_confirmed() {
     let topic: KafkaTopic = stored.load(edited.split_once('\n').unwrap().1).unwrap();
     assert!(topic.spec.config.is_empty());
 }
+
+#[test]
+fn topic_that_an_earlier_release_has_re_created_opens() {
+    let stored = Stored::topic();
+    let body = stored.text.split_once('\n').unwrap().1.replace("1d5b5a26", "00000000");
+    assert!(stored.load::<KafkaTopic>(&body).unwrap_err().contains("metadata.uid differs"));
+    let newer = body.replace("metadata:\n", "metadata:\n  creationTimestamp: 2027-01-01T00:00:00Z\n");
+    stored.load::<KafkaTopic>(newer).unwrap();
+}

@@ -11,7 +11,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tracing::{info, warn};
 
-use super::{FileError, MAX_OBJECT_BYTES, ObjectFiles, failed};
+use super::{FileError, MAX_OBJECT_BYTES, ObjectFiles, SAVED, failed};
 use crate::{
     cluster::Settings,
     embedded::{
@@ -57,7 +57,9 @@ impl ObjectFile {
     fn parse<T: Editable>(&self) -> Result<T, FileError> {
         match self.is_verified {
             true => yaml::read(&self.text.body),
-            false => edits::parse(self.saved_body(), &self.text.body),
+            false => {
+                edits::parse(&self.name, self.saved_body(), &self.text.body, self.text.checksum.is_some())
+            }
         }
         .map_err(|reason| self.refuse(reason))
     }
@@ -129,7 +131,7 @@ impl ObjectFiles {
     }
 
     fn read_all(&self, kind: &str) -> Result<Vec<ObjectFile>, FileError> {
-        let mut files = Vec::new();
+        let (mut files, orphans) = (Vec::new(), self.orphaned_copies(kind));
         for path in list(&self.root.join(kind))? {
             let name = path.file_stem().and_then(OsStr::to_str).unwrap_or_default().to_owned();
             let text = read(&path)?;
@@ -139,7 +141,14 @@ impl ObjectFiles {
                 warn!(path = %path.display(), original = %original.display(), "ignoring a copy of another file");
                 continue;
             }
-            let saved_path = self.saved_path(kind, &name);
+            let mut saved_path = self.saved_path(kind, &name);
+            // Compare a renamed file with the copy under its old name.
+            if !is_verified
+                && !saved_path.exists()
+                && let Some(orphan) = uid(&text).and_then(|uid| orphans.get(&uid))
+            {
+                saved_path.clone_from(orphan);
+            }
             let saved = read(&saved_path).ok().filter(ObjectText::is_intact);
             // The copy is outdated if an earlier release has written the file since.
             let saved = saved.filter(|saved| text.checksum.is_none() || saved.checksum == text.checksum);
@@ -153,6 +162,19 @@ impl ObjectFiles {
         }
         Ok(files)
     }
+
+    /// Returns the saved copies whose files are missing, by UID.
+    fn orphaned_copies(&self, kind: &str) -> HashMap<String, PathBuf> {
+        let entries = fs::read_dir(self.root.join(SAVED).join(kind)).into_iter().flatten().flatten();
+        entries
+            .filter(|entry| !self.root.join(kind).join(entry.file_name()).with_extension("yaml").exists())
+            .filter_map(|entry| Some((uid(&read(&entry.path()).ok()?)?, entry.path())))
+            .collect()
+    }
+}
+
+fn uid(text: &ObjectText) -> Option<String> {
+    yaml::read::<Value>(&text.body).ok()?.pointer("/metadata/uid").map(Value::to_string)
 }
 
 /// Refuses a new or edited file that takes a name or an ID of another file, and with it that file's data.
@@ -173,7 +195,8 @@ fn check_distinct<T: Editable>(files: &[ObjectFile], objects: &[T]) -> Result<()
         if let Some(owner) = owners.insert(id.clone(), file) {
             let owner = owner.path.display();
             return Err(file.refuse(format!(
-                "it has the same {id} as {owner}. Remove the copy, and create new resources with --apply"
+                "it and {owner} both have {id}. Keep the original, which may be either file, undo the edit or \
+                 the copy, and create new resources with --apply"
             )));
         }
     }

@@ -1,12 +1,13 @@
 """Input as people save and type it gives the clean result, a warning or a clear refusal."""
 
 import base64
+import hashlib
 import json
 import time
 
 import pytest
 
-from harness import issuer, wait
+from harness import issuer, messages, wait
 from harness.cli import Commands, milena
 
 pytestmark = pytest.mark.own_broker
@@ -49,7 +50,7 @@ def test_blank_line_is_skipped_for_a_schema(start_broker):
 
 def test_utf16_is_refused_and_binary_values_are_kept(cli, tmp_path):
     file = tmp_path / "input"
-    texts = ["\ufeff上海\r\n", "\ufeffk", "k:für\nk:b\n", "hello"]
+    texts = ["\ufeff上海\r\n", "\ufeffk", "k:für\nk:b\n", "hello", "привет мир\nпока\n"]
     for content in [text.encode(f"utf-16-{order}") for text in texts for order in ("le", "be")]:
         file.write_bytes(content)
         assert "iconv -f UTF-16" in cli("produce t", file, check=False).stderr
@@ -59,6 +60,22 @@ def test_utf16_is_refused_and_binary_values_are_kept(cli, tmp_path):
         file.write_bytes(value + b"\n")
         cli("produce t", file)
     assert values(cli) == [content, *binary]
+
+
+def test_binary_values_can_start_like_utf16(cli, tmp_path):
+    file, number = tmp_path / "input", (-300000000000123).to_bytes(8, "big", signed=True)
+    contents = [b"\xff\xfe\0\1", b"\xff\xfe\x80\x81\n\1\2", b"\xff\xfe\1\2\n\0\1\2\n", number]
+    for content in contents:
+        file.write_bytes(content)
+        cli("produce t", file)
+    assert values(cli) == [line for content in contents for line in content.splitlines()]
+
+
+def test_concatenated_files_are_not_garbled(cli, tmp_path):
+    file = tmp_path / "input"
+    file.write_bytes("\ufeffk:a long value\r\n".encode() * 2 + "k:b\r\n".encode("utf-16-le"))
+    assert "UTF-16LE" in cli("produce t -K :", file, check=False).stderr
+    assert [json.loads(line)["key"] for line in cli("consume t -o json").stdout.splitlines()] == ["k", "k"]
 
 
 def test_byte_order_mark_is_not_part_of_a_password(start_broker, tmp_path):
@@ -79,6 +96,15 @@ def test_byte_order_mark_is_not_part_of_a_password(start_broker, tmp_path):
     sasl = "-Xsecurity.protocol=SASL_PLAINTEXT -Xsasl.mechanism=SCRAM-SHA-512 -Xsasl.password=secret"
     for user in ("alice", "bob"):
         milena("-b", f"127.0.0.1:{port + 1}", *sasl.split(), f"-Xsasl.username={user}", "topics")
+    # A password that already has the mark keeps it.
+    marked = "\ufeffsecret"
+    for number, digest in ((1, "sha256"), (2, "sha512")):
+        salted = hashlib.pbkdf2_hmac(digest, marked.encode(), b"salt", 4096)
+        upsertion = {"Name": "bob", "Mechanism": number, "Iterations": 4096, "Salt": b"salt", "SaltedPassword": salted}
+        with messages.Client(cli.broker.bootstrap) as client:
+            client.call("AlterUserScramCredentials", 0, Upsertions=[upsertion])
+    cli.broker.restart()
+    milena("-b", f"127.0.0.1:{port + 1}", *sasl.replace("secret", marked).split(), "-Xsasl.username=bob", "topics")
 
 
 def test_certificate_files_can_be_utf16(start_broker, tmp_path):
@@ -104,6 +130,7 @@ def test_timestamps_beyond_the_retention_cause_one_warning(cli):
 
 
 def test_retention_in_m_causes_a_warning(cli):
+    assert "30min" in cli("topics alter t --set retention.ms=6M", check=False).stderr
     for command in ("topics create new --if-not-exists --set", "topics alter t --set", "configs set topic/t"):
         assert cli(f"{command} retention.ms=6m").stderr.count("6 minutes, not months") == 1
         assert cli(f"{command} retention.ms=6min").stderr == ""

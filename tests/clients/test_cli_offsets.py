@@ -27,10 +27,19 @@ def test_saved_offsets_undo_a_reset(cli, tmp_path):
     assert cli.offsets("g") == {"orders-0": 3, "orders-1": 1}
 
 
+def test_omitted_partition_is_a_warning(cli):
+    cli("groups reset g --topic orders --to end --yes")
+    assert "standard input omits orders-1" in cli("groups reset g --from-file - -y", stdin="orders,0,2").stderr
+    assert cli("groups reset g --from-file - -y --topic orders:0", stdin="orders,0,1").stderr == ""
+    assert cli("groups reset g --from-file - -y", stdin=SAVED).stderr == ""
+
+
 def test_mistake_in_a_file_changes_nothing(cli):
     for line, error in [("orders,2,0", "no partition 2"), ("order,0,0", "no topic order"), ("orders,1", "line 3")]:
         assert error in cli("groups reset g --from-file - -y", stdin=SAVED + line, check=False).stderr
     assert "topic other" in cli("groups reset g --from-file - -y --topic other", stdin=SAVED, check=False).stderr
+    assert "standard input: line 3" in cli("groups reset g --from-file -", stdin=SAVED + "x", check=False).stderr
+    assert "only CSV" in cli("groups reset g --export -o json", check=False).stderr
     assert "no committed offsets" in cli("groups reset g --export", check=False).stderr
 
 

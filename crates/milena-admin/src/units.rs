@@ -60,7 +60,7 @@ pub fn plain_value(name: &str, value: &str) -> Result<String, String> {
         })?,
         Some(ConfigUnit::Time(unit)) => {
             let time = parse_duration(value).ok_or_else(|| {
-                format!("{name} must be a number or a duration such as 90s, 30m, 12h or 7d, not {value:?}")
+                format!("{name} must be a number or a duration such as 90s, 30min, 12h or 7d, not {value:?}")
             })?;
             if time % unit != 0 {
                 return Err(format!("{name} must be a multiple of {}, not {value:?}", duration(unit)));

@@ -186,10 +186,11 @@ impl Args {
     }
 
     fn parse(&self, line: &[u8]) -> Result<Line, String> {
+        // Concatenated files have byte order marks in the middle.
+        let text = || str::from_utf8(line).map(|text| text.trim_start_matches('\u{feff}'));
         if self.json {
-            let text = str::from_utf8(line).map_err(|_| "the line is not valid UTF-8".to_owned())?;
-            // Concatenated files have byte order marks in the middle.
-            let mut line = json_line::parse(text.trim_start_matches('\u{feff}'))?;
+            let text = text().map_err(|_| "the line is not valid UTF-8".to_owned())?;
+            let mut line = json_line::parse(text)?;
             let record = &mut line.record;
             record.partition = self.partition.or(record.partition.filter(|_| !self.by_key));
             record.key = record.key.take().or_else(|| self.key.clone().map(Bytes::from));
@@ -199,6 +200,7 @@ impl Args {
         let Some(separator) = &self.key_separator else {
             return Ok(self.record(None, Some(Bytes::copy_from_slice(line))));
         };
+        let line = text().map_or(line, str::as_bytes);
         let separator = separator.replace("\\t", "\t");
         let place = line.windows(separator.len().max(1)).position(|bytes| bytes == separator.as_bytes());
         let (key, rest) = place

@@ -47,18 +47,16 @@ fn read_lines(mut from: impl BufRead, lines: &mpsc::Sender<io::Result<Vec<u8>>>)
     if start.is_empty() {
         return Ok(());
     }
-    // Refuse instead of converting, so that a wrong guess cannot alter binary values.
-    if let Some(encoding) = wide_encoding(start) {
-        let message = format!(
-            "the text is {encoding}; convert it with `iconv -f {encoding} -t UTF-8`, or write binary data with --whole"
-        );
-        return Err(io::Error::new(io::ErrorKind::InvalidData, message));
-    }
+    refuse_wide_text(start)?;
     let mut first = true;
     loop {
         let mut line = Vec::new();
         if from.by_ref().take(MAX_LINE).read_until(b'\n', &mut line)? == 0 {
             return Ok(());
+        }
+        // PowerShell's `>>` appends UTF-16LE to any file. The second byte of the line feed has not been read yet.
+        if line.ends_with(b"\r\0\n") {
+            refuse_wide_text(&[line.as_slice(), b"\0"].concat())?;
         }
         let ends = line.pop_if(|byte| *byte == b'\n').is_some();
         if !ends && u64::try_from(line.len()).is_ok_and(|length| length == MAX_LINE) {
@@ -82,6 +80,15 @@ fn read_lines(mut from: impl BufRead, lines: &mpsc::Sender<io::Result<Vec<u8>>>)
     }
 }
 
+/// Refuses UTF-16 and UTF-32 instead of converting them, so that a wrong guess cannot alter binary values.
+fn refuse_wide_text(start: &[u8]) -> io::Result<()> {
+    let Some(encoding) = wide_encoding(start) else { return Ok(()) };
+    let message = format!(
+        "the text is {encoding}; convert it with `iconv -f {encoding} -t UTF-8`, or write binary data with --whole"
+    );
+    Err(io::Error::new(io::ErrorKind::InvalidData, message))
+}
+
 /// Returns the encoding if an input starts with text in UTF-16 or UTF-32, as Windows shells write it.
 fn wide_encoding(start: &[u8]) -> Option<&'static str> {
     /// Minimum number of characters that identify text without a byte order mark or a line end.
@@ -92,8 +99,21 @@ fn wide_encoding(start: &[u8]) -> Option<&'static str> {
         let ascii = units.iter().filter(|unit| matches!(unit, 0x9 | 0xa | 0xd | 0x20..0x7f)).count();
         let is_mostly_ascii =
             ascii * 2 > units.len() && units.len() >= if has_line_end { 2 } else { MIN_CHARACTERS };
+        // Greek, Cyrillic, Hebrew and Arabic are in this range.
+        let letters = units.iter().filter(|unit| matches!(unit, 0x370..0x700)).count();
+        let is_alphabetic =
+            has_line_end && units.len() >= MIN_CHARACTERS && (ascii + letters) * 2 > units.len();
+        // The buffer may end within a surrogate pair.
+        let whole = match units.as_slice() {
+            [whole @ .., 0xd800..0xdc00] | whole => whole,
+        };
+        let is_printable = bytes.len().is_multiple_of(2)
+            && char::decode_utf16(whole.iter().copied())
+                .all(|it| it.is_ok_and(|it| !it.is_control() || it.is_ascii_whitespace()));
+        // Most pairs of bytes are printable, so a byte order mark alone does not identify text.
+        let is_other_text = is_printable && ((has_mark && ascii > 0) || is_alphabetic);
         // A binary line can start like UTF-16, but its line end is a single byte.
-        (has_mark || is_mostly_ascii) && !units.contains(&0) && (has_line_end || !bytes.ends_with(b"\n"))
+        (is_mostly_ascii || is_other_text) && !units.contains(&0) && (has_line_end || !bytes.ends_with(b"\n"))
     };
     match start {
         [0xff, 0xfe, 0, 0, _, _, 0, 0, ..] | [0, 0, 0xfe, 0xff, 0, 0, ..] => Some("UTF-32"),

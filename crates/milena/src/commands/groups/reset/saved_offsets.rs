@@ -1,6 +1,7 @@
 //! `milena groups reset --export` and `--from-file`
 
 use std::{
+    collections::HashSet,
     fs::File,
     io::{self, Read, Write as _},
     path::Path,
@@ -16,6 +17,9 @@ const MAX_FILE_MIB: u64 = 256;
 
 /// Prints the committed offsets of the selected partitions.
 pub(super) async fn export(args: &Args, cluster: &Cluster, out: &mut Out) -> CommandResult {
+    if !out.writes_tables() {
+        return Err(CommandError::new("--export prints only CSV; omit --output"));
+    }
     let offsets = cluster.group_offsets(&args.group).await?.into_iter();
     let offsets = offsets.filter_map(|(partition, offset)| Some((partition, offset?))).collect();
     let offsets =
@@ -25,13 +29,25 @@ pub(super) async fn export(args: &Args, cluster: &Cluster, out: &mut Out) -> Com
 
 /// Plans a reset of the selected partitions to the offsets in a file.
 pub(super) async fn plan(args: &Args, path: &Path, cluster: &Cluster) -> Result<Vec<Change>, CommandError> {
-    let offsets = read(args, path).map_err(|error| error.context(path.display()))?;
+    let name = if path == Path::new("-") { "standard input".into() } else { path.to_string_lossy() };
+    let offsets = read(args, path).map_err(|error| error.context(&name))?;
     let changes = cluster.plan_reset_to_offsets(&args.group, &offsets).await?;
     for (Change { topic, partition, to, .. }, saved) in changes.iter().zip(offsets.values()) {
         if to != saved {
             let limit = if to < saved { "end" } else { "start" };
             print_warnings(&[format!(
                 "offset {saved} of {topic}-{partition} is out of range; using the {limit} of the log, offset {to}"
+            )]);
+        }
+    }
+    // An export lacks the partitions that got their first offset from the reset that is being undone.
+    let topics: HashSet<_> = offsets.keys().map(|(topic, _)| topic).collect();
+    for (key @ (topic, partition), committed) in &cluster.group_offsets(&args.group).await? {
+        let is_omitted =
+            topics.contains(topic) && args.selects(topic, *partition) && !offsets.contains_key(key);
+        if is_omitted && let Some(offset) = committed {
+            print_warnings(&[format!(
+                "{name} omits {topic}-{partition}, which stays at offset {offset}; move it with --topic {topic}:{partition} --to POSITION"
             )]);
         }
     }

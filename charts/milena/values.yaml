@@ -86,14 +86,14 @@ crds:
   # kept with all custom resources on uninstall. CRDs left behind by another release are adopted.
   install: true
 
-# A FlowSchema and a priority level in the API server for Lease renewals and elections.
+# Two priority levels in the API server: one for Lease renewals, and one for elections and ISR changes.
 flowControl:
   # true or false. null enables it if the chart also creates cluster-scoped roles.
   enabled: null
   # Namespaces with KafkaClusters. Lease requests from all their ServiceAccounts get the priority level.
   # Defaults to watchNamespaces, or all namespaces if that is empty.
   namespaces: []
-  # Concurrency shares of the priority level. Kubernetes' built-in levels total 245.
+  # Concurrency shares of each priority level. Kubernetes' built-in levels total 245.
   shares: 20
 
 # Serve external.metrics.k8s.io from the operator, so that HorizontalPodAutoscalers can scale on consumer

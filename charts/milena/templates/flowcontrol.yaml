@@ -1,15 +1,19 @@
 {{- $values := .Values.flowControl | default dict }}
 {{- if kindIs "bool" $values.enabled | ternary $values.enabled (include "milena.isClusterWide" .) }}
-{{- $name := printf "%s-%s" .Release.Namespace (include "milena.name" .) }}
 {{- $namespaces := $values.namespaces | default .Values.watchNamespaces }}
-# A dedicated priority level, so that Lease renewals and elections do not queue behind other workloads' list
-# requests.
+{{- $leases := dict "suffix" "" "group" "coordination.k8s.io" "resource" "leases" "verbs" "get, create, update, watch" }}
+{{- $partitions := dict "suffix" "-partitions" "group" "milena.dev" "resource" "kafkapartitions" "verbs" "get, patch, watch" }}
+{{- range $level := list $leases $partitions }}
+{{- $name := printf "%s-%s%s" $.Release.Namespace (include "milena.name" $) $level.suffix }}
+---
+# Leases and partition states each have a priority level, so that they queue neither behind each other nor behind
+# other workloads' requests.
 apiVersion: flowcontrol.apiserver.k8s.io/v1
 kind: PriorityLevelConfiguration
 metadata:
   name: {{ $name }}
   labels:
-    {{- include "milena.labels" . | nindent 4 }}
+    {{- include "milena.labels" $ | nindent 4 }}
 spec:
   type: Limited
   limited:
@@ -24,7 +28,7 @@ kind: FlowSchema
 metadata:
   name: {{ $name }}
   labels:
-    {{- include "milena.labels" . | nindent 4 }}
+    {{- include "milena.labels" $ | nindent 4 }}
 spec:
   priorityLevelConfiguration: {name: {{ $name }}}
   # After Kubernetes' own components (up to 900), before all other ServiceAccounts (9000).
@@ -33,10 +37,9 @@ spec:
   rules:
   - subjects:
     - kind: ServiceAccount
-      serviceAccount: {name: {{ include "milena.serviceAccount" . }}, namespace: {{ .Release.Namespace }}}
+      serviceAccount: {name: {{ include "milena.serviceAccount" $ }}, namespace: {{ $.Release.Namespace }}}
     resourceRules:
-    - {apiGroups: [coordination.k8s.io], resources: [leases], verbs: ["*"], namespaces: ["*"], clusterScope: true}
-    - {apiGroups: [milena.dev], resources: [kafkapartitions], verbs: ["*"], namespaces: ["*"], clusterScope: true}
+    - {apiGroups: [{{ $level.group }}], resources: [{{ $level.resource }}], verbs: ["*"], namespaces: ["*"], clusterScope: true}
   # Brokers. Their ServiceAccounts are named after their clusters, and a subject can only match one name or a
   # whole namespace.
   - subjects:
@@ -48,12 +51,9 @@ spec:
       group: {name: "system:serviceaccounts"}
     {{- end }}
     resourceRules:
-    - apiGroups: [coordination.k8s.io]
-      resources: [leases]
-      verbs: [get, create, update, watch]
+    - apiGroups: [{{ $level.group }}]
+      resources: [{{ $level.resource }}]
+      verbs: [{{ $level.verbs }}]
       namespaces: {{ $namespaces | default (list "*") | toJson }}
-    - apiGroups: [milena.dev]
-      resources: [kafkapartitions]
-      verbs: [get, patch, watch]
-      namespaces: {{ $namespaces | default (list "*") | toJson }}
+{{- end }}
 {{- end }}

@@ -112,6 +112,13 @@ impl Fixture {
         })
         .await;
         assert_eq!(schema_of(release, &format!("{release}-milena"), lease).await, uid);
+        let other = schemas.get(&format!("{release}-{release}-milena-partitions")).await.unwrap();
+        assert_eq!(other.spec.as_ref().unwrap().priority_level_configuration.name, other.name_any());
+        let states = "/apis/milena.dev/v1alpha1/namespaces/default/kafkapartitions/demo-0";
+        until("partition states have their own priority level", async || {
+            (Some(schema_of("default", "demo-broker", states).await) == other.uid()).then_some(())
+        })
+        .await;
         assert_ne!(schema_of("default", "demo-broker", "/api/v1/namespaces/default/pods").await, uid);
     }
 

@@ -86,6 +86,17 @@ def kill_operator(cluster, _step):
     yield
 
 
+@contextlib.contextmanager
+def pause_operator(cluster, step):
+    """Freezes one replica or all. Their connections stay open, so leaders must notice the lack of progress."""
+    pids = [pid for pod in cluster.operators() if (pid := processes.of_pod(pod))]
+    with contextlib.ExitStack() as stack:
+        for pid in step.choose([pids, pids[:1], pids[-1:]]):
+            stack.callback(processes.send, pid, signal.SIGCONT)
+            processes.send(pid, signal.SIGSTOP)
+        yield
+
+
 def jump_clock(cluster, step):
     if not processes.CAN_SHIFT_CLOCK:
         raise NoTarget

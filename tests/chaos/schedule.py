@@ -58,6 +58,7 @@ FAULTS = {
     "lose_zone": Kind(claims="broker node"),
     "drain_nodes": Kind(claims="node"),
     "kill_operator": Kind(failures=0),
+    "pause_operator": Kind(),
     # A broker with a wrong clock rejects certificates.
     "jump_clock": Kind(claims="broker", failures=2),
     "cut_from_brokers": Kind(claims="peers"),

@@ -5,7 +5,6 @@ mod mirror;
 mod offline;
 mod reassign;
 mod remote;
-mod removal;
 mod report;
 mod restore;
 mod text;

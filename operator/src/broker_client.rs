@@ -5,8 +5,6 @@
 //! - their last known partition states, after an etcd restore (safety rule 13)
 //! - disk usage and traffic, for load balancing
 //! - the progress of mirrors (safety rule 15)
-//! - their current log generations, after another broker has died, to confirm that their Leases are up to
-//!   date (safety rule 7)
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -15,9 +13,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use milena_controller::mirrors::Reports;
-use milena_controller::{Brokers, Liveness};
 use milena_crds::mirror::MirrorReport;
-use milena_crds::partition::{Generation, PartitionKey};
+use milena_crds::partition::PartitionKey;
 use milena_internal::known_states::{self, PartitionRequest};
 use milena_internal::{
     DecodeError, Endpoint, MAX_FRAME, disk_topics, log_ends, mirrors, read_frame, schemas, usage,
@@ -34,17 +31,6 @@ use crate::state::{Handle, State};
 const REQUEST_RETRY_DELAY: Duration = Duration::from_millis(300);
 /// Timeout of one request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
-/// Maximum time that leader elections wait, after a broker has died, for the other brokers to confirm that
-/// they are running. If a partition's new leader has not confirmed by then, the operator leaves the dead
-/// broker in that partition's ISR, and the new leader removes it slightly later.
-///
-/// The time is per live broker, because each confirmation costs the operator a TLS handshake.
-const CONFIRM_TIMEOUT_PER_BROKER: Duration = Duration::from_millis(10);
-/// Lower bound of the time for all confirmations.
-const MIN_CONFIRM_TIMEOUT: Duration = Duration::from_millis(50);
-/// Upper bound of that time, and so of the delay that an unresponsive broker adds to an election.
-const MAX_CONFIRM_TIMEOUT: Duration = Duration::from_millis(400);
-
 /// Timeout of a request for a broker's mirroring progress. It is short because a cutover or failback may be
 /// blocking clients while the operator waits for the response.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -127,30 +113,6 @@ impl BrokerClient {
 
     fn in_flight(&self) -> MutexGuard<'_, BTreeSet<i32>> {
         self.in_flight.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// If a broker has died between the states `before` and `now`, asks all live brokers to confirm that they
-    /// are running. Returns the log generation of each broker that responds.
-    ///
-    /// A broker's Lease is not enough evidence, because its last renewal may be a second old, and the broker
-    /// may have restarted since.
-    pub async fn confirm_live_brokers(
-        &self,
-        processes: BTreeMap<i32, Process>,
-        before: &Brokers,
-        now: &Brokers,
-    ) -> BTreeMap<i32, Generation> {
-        let liveness = |brokers: &Brokers, id: &i32| brokers.get(id).map(|broker| broker.liveness);
-        let is_dead = |brokers: &Brokers, id: &i32| liveness(brokers, id) == Some(Liveness::Dead);
-        if !now.keys().any(|id| is_dead(now, id) && !is_dead(before, id)) {
-            return BTreeMap::new();
-        }
-        let live = processes.iter().filter(|(id, _)| liveness(now, id) == Some(Liveness::Alive));
-        let live: Vec<Broker> = live.filter_map(|(id, process)| self.broker(*id, process)).collect();
-        let limit = CONFIRM_TIMEOUT_PER_BROKER * u32::try_from(live.len()).unwrap_or(u32::MAX);
-        let limit = limit.clamp(MIN_CONFIRM_TIMEOUT, MAX_CONFIRM_TIMEOUT);
-        let responses = futures::future::join_all(live.iter().map(|broker| broker.confirm(limit))).await;
-        responses.into_iter().flatten().collect()
     }
 
     /// Asks all brokers for the progress of their mirrors. Brokers that do not respond are left out of the
@@ -258,18 +220,6 @@ impl Broker {
                 return Some(disk_topics::Response { topics: Some(all), ..response });
             }
         }
-    }
-
-    /// Checks that the broker is running, and returns its id and log generation. The generation changes
-    /// whenever the broker may have lost records. Returns None if there is no response within `limit`.
-    async fn confirm(&self, limit: Duration) -> Option<(i32, Generation)> {
-        // Send a request for last known partition states with an empty partition list. Only the broker id and
-        // log generation in the response are needed.
-        let request = known_states::Request::default().encode();
-        let frame = timeout(limit, self.exchange(&request, MAX_FRAME)).await.ok()?.ok()?;
-        let response =
-            known_states::Response::decode(&frame).ok().filter(|response| response.broker == self.id)?;
-        Some((self.id, response.generation))
     }
 
     async fn mirror_report(&self) -> Option<(i32, Vec<MirrorReport>)> {

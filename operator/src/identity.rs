@@ -47,6 +47,7 @@ impl Identity {
         broker: i32,
         endpoint: Endpoint,
     ) -> io::Result<TlsStream<TcpStream>> {
+        stream.set_nodelay(true)?;
         let shake_hands = async {
             let name = Tls::server_name().map_err(io::Error::other)?;
             let mut stream = TlsConnector::from(self.tls.client.clone()).connect(name, stream).await?;

@@ -7,6 +7,7 @@
 
 mod connections;
 mod dead;
+mod isr_relay;
 mod lease_expiry;
 mod members;
 mod operator_key;
@@ -21,13 +22,11 @@ use tokio::task::JoinSet;
 
 use crate::clock::Clock;
 use crate::context::Context;
-use crate::state::Handle;
+use crate::state::{Handle, SideTask};
 
 pub use connections::{ExitedProcess, ProbeOutcome, probe};
 
 use connections::Connections;
-use members::MembersUpdateInProgress;
-use operator_key::KeyWriteInProgress;
 use pod_labels::PodLabeler;
 
 /// The failure detector of one cluster.
@@ -41,8 +40,10 @@ pub struct Liveness {
     confirmed: BTreeSet<ExitedProcess>,
     /// Whether the last of those reads failed, so that an outage is logged once.
     is_confirmation_failing: bool,
-    publishing_key: KeyWriteInProgress,
-    updating_members: MembersUpdateInProgress,
+    publishing_key: SideTask,
+    updating_members: SideTask,
+    marking_dead: SideTask,
+    writing_zones: SideTask,
     /// The tasks that probe brokers and label their pods. They are aborted on drop.
     _tasks: JoinSet<()>,
 }
@@ -57,8 +58,6 @@ impl Liveness {
     ) -> Self {
         let connected = handle.state().brokers.connected();
         let connections = Connections::new(context.identity.clone(), connected, gone);
-        let (confirmed, publishing_key, updating_members) =
-            (BTreeSet::new(), KeyWriteInProgress::default(), MembersUpdateInProgress::default());
         let mut tasks = JoinSet::new();
         tasks.spawn(PodLabeler { handle: Arc::clone(&handle), context: context.clone(), clock }.run());
         tasks.spawn(lease_expiry::probe_overdue_brokers(
@@ -71,22 +70,24 @@ impl Liveness {
             context,
             clock,
             connections,
-            confirmed,
+            confirmed: BTreeSet::new(),
             is_confirmation_failing: false,
-            publishing_key,
-            updating_members,
+            publishing_key: SideTask::default(),
+            updating_members: SideTask::default(),
+            marking_dead: SideTask::default(),
+            writing_zones: SideTask::default(),
             _tasks: tasks,
         }
     }
 
     /// Keeps a connection open to each current broker process, and closes all others.
     pub fn connect(&mut self) {
-        self.connections.hold(&self.handle.state().brokers.processes());
+        self.connections.hold(&self.handle, &self.handle.state().brokers.processes());
     }
 
     /// Closes all connections to brokers. Called when another operator replica becomes the leader, because
     /// brokers authenticate only the leader's key.
     pub fn disconnect(&mut self) {
-        self.connections.hold(&BTreeMap::new());
+        self.connections.hold(&self.handle, &BTreeMap::new());
     }
 }

@@ -1,28 +1,27 @@
 //! Runs the controller for one cluster's topics and partitions, and writes its decisions.
 //!
-//! Each reconcile calls [`Controller::plan`] and writes the resulting changes to the API server. If a broker
-//! has died, it first asks the live brokers to confirm that they are running. The API server's responses are
-//! fed back into the controller before the next reconcile.
+//! Each reconcile calls [`Controller::plan`] and writes the resulting changes to the API server. The
+//! same writes store the ISR changes that leaders have handed over. The API server's responses are
+//! fed back into the controller before the next reconcile. All other writes run in the background.
 //!
 //! [`Controller::plan`]: milena_controller::Controller::plan
 
 mod annotations;
 mod events;
 mod exits;
+mod handled_requests;
 mod statuses;
 mod summary;
 mod write;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use backon::{BackoffBuilder as _, ExponentialBuilder};
 use k8s_openapi::jiff::Timestamp;
 use milena_controller::lease::Instant;
-use milena_controller::{Brokers, HandledAnnotation, Plan};
+use milena_controller::{Brokers, Plan};
 use milena_crds::KafkaCluster;
-use milena_crds::partition::Generation;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
@@ -38,6 +37,7 @@ use crate::state::{Handle, Versions, summarize};
 
 use annotations::CompletedRequest;
 use events::Events;
+use handled_requests::HandledRequests;
 use statuses::Statuses;
 use summary::PublishedSummary;
 
@@ -77,6 +77,7 @@ pub async fn run(handle: Arc<Handle>, context: Context, clock: Clock) {
         statuses,
         events,
         broker_client,
+        handled: HandledRequests::default(),
         last_brokers: Brokers::new(),
         summary: PublishedSummary::default(),
         terminating_waits: TERMINATING_NAMESPACE_BACKOFF.build(),
@@ -92,6 +93,8 @@ pub async fn run(handle: Arc<Handle>, context: Context, clock: Clock) {
         }
         task.liveness.publish_operator_key();
         task.liveness.update_members();
+        task.liveness.write_zones();
+        task.liveness.connect();
         if !task.liveness.confirm_expired_leases().await {
             sleep(PARTITIONS_WRITE_RETRY_DELAY).await;
             continue;
@@ -99,10 +102,6 @@ pub async fn run(handle: Arc<Handle>, context: Context, clock: Clock) {
         let span = reconciler::span("partitions", &task.handle.name);
         let is_idle = task.reconcile().instrument(span).await;
         task.handle.wake_pod_labels.notify_one();
-        // Update the brokers' zones only after the partition changes are written, so that these API requests
-        // never delay an election.
-        task.liveness.write_zones().await;
-        task.liveness.connect();
         task.broker_client.send(&task.handle);
         if is_idle {
             task.wait().await;
@@ -119,6 +118,7 @@ struct Task {
     broker_client: BrokerClient,
     statuses: Arc<Statuses>,
     events: Events,
+    handled: HandledRequests,
     /// The state of the brokers, such as their liveness, that was last passed to the controller.
     last_brokers: Brokers,
     /// The summary of the cluster's partitions that was last passed to the KafkaCluster reconciler.
@@ -149,20 +149,10 @@ impl Task {
     async fn reconcile(&mut self) -> bool {
         let begun = std::time::Instant::now();
         exits::apply_queued(&self.handle, &mut self.exits, self.clock.now());
-        let (processes, brokers) = {
-            let state = self.handle.state();
-            (state.brokers.processes(), state.brokers.evaluate(self.clock.now()))
-        };
-        let confirmed =
-            self.broker_client.confirm_live_brokers(processes, &self.last_brokers, &brokers).await;
-        // Brokers that exited during the confirmations can share the same write.
-        if !confirmed.is_empty() {
-            exits::apply_queued(&self.handle, &mut self.exits, self.clock.now());
-        }
-        let Some((plan, PlanBasis { cluster, versions })) = self.plan(confirmed) else { return true };
-        let is_idle = plan.chunks.is_empty() && plan.answers.is_empty();
-        self.count(&plan);
-        self.events.put(&self.handle, cluster.as_deref(), &plan);
+        self.handled.prepare(&self.handle);
+        let Some((plan, PlanBasis { cluster, versions })) = self.plan() else { return true };
+        let is_idle = plan.chunks.is_empty();
+        self.report(cluster.as_deref(), &plan);
         self.statuses.put(plan.topics);
         if !plan.wishes.is_empty() {
             let (context, handle) = (self.context.clone(), Arc::clone(&self.handle));
@@ -170,17 +160,22 @@ impl Task {
         }
         let Some(cluster) = cluster else { return true };
         let (context, handle) = (&self.context, &self.handle);
-        let mut wait = self.remove_handled_requests(plan.answers).await;
+        self.liveness.mark_dead_brokers();
         let rebalance = handle.state().controller.rebalance_status().and_then(CompletedRequest::rebalance);
-        for request in [plan.restored.map(CompletedRequest::restore), rebalance].into_iter().flatten() {
-            wait = wait.max(self.finish_cluster_request(&cluster, request).await);
-        }
-        let writes = write::write_all(context, handle, &cluster, plan.chunks, versions, &plan.runs);
-        let (results, all_marked): (Vec<Result<(), Error>>, bool) =
-            futures::join!(writes, self.liveness.mark_dead_brokers());
+        let completed = plan.restored.map(CompletedRequest::restore).or(rebalance);
+        self.handled.remove(
+            context,
+            handle,
+            plan.answers,
+            completed.map(|done| (Arc::clone(&cluster), done)),
+        );
+        let results = write::write_all(context, handle, &cluster, plan.chunks, versions, &plan.runs).await;
+        let stored = handle.state().controller.report_stored_elections();
+        self.report(Some(&cluster), &stored);
+        let mut wait = Duration::ZERO;
         let mut errors = results.into_iter().filter_map(Result::err).peekable();
         context.metrics.record_reconcile("partitions", errors.peek().is_none(), begun.elapsed());
-        if !plan.elections.is_empty() && errors.peek().is_none() {
+        if !is_idle && !stored.elections.is_empty() && errors.peek().is_none() {
             context.metrics.election_time.observe(begun.elapsed());
         }
         for error in errors {
@@ -201,54 +196,16 @@ impl Task {
                 }
             }
         }
-        if !all_marked {
-            wait = wait.max(PARTITIONS_WRITE_RETRY_DELAY);
-        }
         if !is_idle {
             self.terminating_waits = TERMINATING_NAMESPACE_BACKOFF.build();
         }
         sleep(wait).await;
-        is_idle && all_marked
-    }
-
-    /// Removes the annotations of handled one-time requests, such as reassignments. Returns the delay before
-    /// a retry, or zero.
-    async fn remove_handled_requests(&self, responses: Vec<HandledAnnotation>) -> Duration {
-        let mut wait = Duration::ZERO;
-        for response in responses {
-            if let Err(error) =
-                annotations::remove_handled_request(&self.context, &self.handle, &response).await
-            {
-                wait = PARTITIONS_WRITE_RETRY_DELAY;
-                if !error.is_benign() {
-                    let topic = response.topic;
-                    tracing::warn!(topic, %error, "failed to remove a processed annotation; retrying");
-                }
-            }
-        }
-        wait
-    }
-
-    /// Removes the annotation of a completed request from the KafkaCluster.
-    /// Returns the delay before a retry, or zero on success.
-    async fn finish_cluster_request(&self, cluster: &KafkaCluster, request: CompletedRequest) -> Duration {
-        let annotation = request.annotation;
-        let ended = annotations::finish_cluster_request(&self.context, &self.handle, cluster, request).await;
-        let Err(error) = ended else { return Duration::ZERO };
-        if !error.is_benign() {
-            let (namespace, name) = &self.handle.name;
-            tracing::warn!(namespace, name, %error, "failed to remove the annotation {annotation}; retrying");
-        }
-        // Schedule another reconcile to retry removing the annotation. It starts after the delay that this
-        // function returns.
-        self.handle.wake_partitions.notify_one();
-        PARTITIONS_WRITE_RETRY_DELAY
+        is_idle
     }
 
     /// Runs the partition controller. Returns its next writes and the state that they are based on, or None
-    /// if the cluster is being deleted. `confirmed` has the brokers that have just confirmed that they are
-    /// running, each with its log generation.
-    fn plan(&mut self, confirmed: BTreeMap<i32, Generation>) -> Option<(Plan, PlanBasis)> {
+    /// if the cluster is being deleted.
+    fn plan(&mut self) -> Option<(Plan, PlanBasis)> {
         let now = self.clock.now();
         let handle = Arc::clone(&self.handle);
         let mut guard = handle.state();
@@ -270,14 +227,20 @@ impl Task {
             state.controller.take_over(usize::try_from(moved).unwrap_or_default());
         }
         state.apply_rollback_reports();
-        state.controller.confirm_alive(confirmed);
+        // A write that timed out may have taken effect since, and the plan may replace its elections.
+        let late = state.controller.report_stored_elections();
         let (plan, versions) = state.plan(now_in_seconds());
         let (summary, first) = (summarize(state), !std::mem::replace(&mut state.planned, true));
         self.summary.publish(&self.context, &self.handle, summary, first, now);
-        Some((plan, PlanBasis { cluster: state.cluster.clone(), versions }))
+        let cluster = state.cluster.clone();
+        drop(guard);
+        self.report(cluster.as_deref(), &late);
+        Some((plan, PlanBasis { cluster, versions }))
     }
 
-    fn count(&self, plan: &Plan) {
+    /// Publishes a plan's Events and metrics.
+    fn report(&self, cluster: Option<&KafkaCluster>, plan: &Plan) {
+        self.events.put(&self.handle, cluster, plan);
         for note in &plan.notes {
             self.context.metrics.record_event(note.reason);
         }

@@ -6,7 +6,9 @@
 pub mod backup_format;
 pub mod backup_ledger;
 mod external_routes;
+mod isr_proposals;
 mod partitions;
+mod side_task;
 mod summary;
 mod write_responses;
 
@@ -25,7 +27,7 @@ use milena_crds::{
     KafkaCluster, KafkaClusterSpec, KafkaMirror, KafkaPartitions, KafkaTopic, KafkaUser, names,
 };
 use milena_internal::introduction::members;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 
 use crate::brokers::Brokers;
 use crate::cache::{Cache, ClusterKey};
@@ -35,11 +37,13 @@ use crate::ownership::ForeignMetadata;
 use crate::secrets::{Component, SecretMetadata};
 use crate::watch::{Change, ObjectName, name_of, version_of};
 use backup_ledger::Ledger;
+use isr_proposals::IsrProposals;
 use partitions::ChunkIndex;
 use write_responses::Deletions;
 
 pub use external_routes::{SERVICE_NAME_LABEL, broker_port};
 pub use partitions::Versions;
+pub use side_task::SideTask;
 pub use summary::{Summary, summarize};
 
 /// The plural resource name and the name of an object that a cluster owns.
@@ -76,6 +80,8 @@ pub struct State {
     pub controller: Controller,
     /// Versions of the KafkaPartitions objects.
     pub objects: ChunkIndex,
+    /// The leaders' ISR changes that wait to be stored.
+    pub proposals: IsrProposals,
     /// Brokers and their liveness.
     pub brokers: Brokers,
     /// The state of the backup Secrets, which hold copies of the cluster's custom resources so that it can
@@ -150,6 +156,8 @@ pub struct Handle {
     pub wake_backup: Notify,
     /// Wakes the task that publishes the nodes' address ranges by zone.
     pub wake_node_ranges: Notify,
+    /// Changes whenever this operator has stored a KafkaPartitions object.
+    pub progress: watch::Sender<()>,
 }
 
 impl Handle {
@@ -169,6 +177,7 @@ impl Handle {
             deletions: Deletions::default(),
             controller: Controller::new(&name.1).in_namespace(&name.0),
             objects: ChunkIndex::default(),
+            proposals: IsrProposals::default(),
             brokers: Brokers::default(),
             backup: Ledger::default(),
             shared_nodes: None,
@@ -185,6 +194,7 @@ impl Handle {
             wake_mirrors: Notify::new(),
             wake_backup: Notify::new(),
             wake_node_ranges: Notify::new(),
+            progress: watch::Sender::default(),
         }
     }
 

@@ -166,12 +166,11 @@ def test_silent_zone_loss_loses_no_record(tmp_path):
     lose_zone_under_traffic(tmp_path, signal.SIGSTOP)
 
 
-def test_zone_loss_needs_no_write_per_dead_broker(tmp_path):
+def test_only_the_operator_writes_after_a_zone_loss(tmp_path):
     load = lose_zone_under_traffic(tmp_path, signal.SIGKILL)
-    lost = LARGE // len(ZONES)
-    assert 1 <= load["operator writes"] < lost
-    # If the operator is slow, a leader shrinks its own ISRs, and later the ones that it inherits.
-    assert load["broker writes"] <= 2 * (LARGE - lost)
+    # At worst, each leader's changes arrive alone: first for its own partitions, and later for those that it inherits.
+    assert 1 <= load["operator writes"] <= 2 * LARGE
+    assert load["broker writes"] == load["operator conflicts"] == 0
 
 
 def test_idle_load_on_the_api_server_is_linear(tmp_path):

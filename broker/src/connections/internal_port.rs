@@ -7,7 +7,7 @@ use std::{io, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use milena_archive_io::{answer_restore_point, save_packed};
-use milena_internal::{Member, Request, lag, log_ends, packs, repair, restore_points, schemas};
+use milena_internal::{Member, Request, isr_changes, lag, log_ends, packs, repair, restore_points, schemas};
 use milena_net::{Connection, ConnectionLimits, Connections, FairShare, Listener, Slot};
 use milena_node::{
     auth::Requester,
@@ -15,7 +15,7 @@ use milena_node::{
     peers::{
         frame::{self, Frames},
         identity::{Proven, receive, until_replaced},
-        session,
+        relay_isr_changes, session,
         transport::{self, wire::Request as TransportRequest},
         wire,
     },
@@ -177,6 +177,12 @@ async fn serve_member(
                 connection.write_all(&mut [io::IoSlice::new(&response.encode())]).await?;
             }
             Member::Broker(_) => handle_broker_request(&connection, frame, &broker).await?,
+            Member::Operator if isr_changes::is_request(&frame) => {
+                return tokio::select! {
+                    ended = Box::pin(relay_isr_changes(&broker.peers, connection, frames)) => ended,
+                    () = stopped(&mut stop) => Ok(()),
+                };
+            }
             Member::Operator if lag::is_request(&frame) => {
                 let question = lag::Request::decode(&frame).map_err(invalid)?;
                 let reply = Box::pin(handle_lag_request(&broker.coordinators, question)).await;

@@ -7,8 +7,8 @@ mod users;
 mod zones;
 
 pub use features::{
-    CHECKED_TIMESTAMPS, Features, LOG_REPAIR, NEARBY_READS, OBJECT_STORAGE, SHARE_VERSION, STREAMS_VERSION,
-    WITHDRAWAL,
+    CHECKED_TIMESTAMPS, Features, ISR_RELAY, LOG_REPAIR, NEARBY_READS, OBJECT_STORAGE, SHARE_VERSION,
+    STREAMS_VERSION, WITHDRAWAL,
 };
 pub use image::{BrokerInfo, ClusterImage, Entity, Settings, Topic};
 pub use users::{User, Users, acls};

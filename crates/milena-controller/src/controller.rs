@@ -10,7 +10,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use milena_crds::accepted::{Accepted, TopicSettings};
 use milena_crds::elections::ElectionRequest;
 use milena_crds::mirror::MirrorRecords;
-use milena_crds::partition::{Generation, PartitionKey, PartitionState};
+use milena_crds::partition::{PartitionKey, PartitionState};
 use milena_crds::rollback::RollbackReport;
 use milena_crds::settings::{effective, topic_setting};
 use milena_crds::topic::KafkaTopicStatus;
@@ -24,6 +24,7 @@ use crate::chunks::Chunks;
 use crate::cluster::Cluster;
 use crate::cluster_view::ClusterView;
 use crate::disruption::Evictable;
+use crate::election::ElectionReason;
 use crate::election_requests::election_annotation;
 use crate::min_in_sync::MinInSync;
 use crate::mirrors::{Mirrored, Switch};
@@ -63,10 +64,8 @@ pub struct Controller {
     pub(crate) min_in_sync: MinInSync,
     pub(crate) chunks: Chunks,
     pub(crate) brokers: Brokers,
-    /// The brokers that have just confirmed that they are running, each with its log generation. A changed
-    /// generation means that the broker may have lost records. Cleared after the next round of leader
-    /// elections.
-    pub(crate) confirmed: BTreeMap<i32, Generation>,
+    /// Planned elections that are reported once they are stored, with the states that they write.
+    pub(crate) unreported: BTreeMap<PartitionKey, (PartitionState, ElectionReason)>,
     pub(crate) dirty: BTreeSet<String>,
     pub(crate) dirty_chunks: BTreeSet<u32>,
     /// KafkaPartitions objects that were deleted and have not reappeared yet. Their contents are still
@@ -147,7 +146,7 @@ impl Controller {
             min_in_sync: MinInSync::default(),
             chunks: Chunks::default(),
             brokers: Brokers::new(),
-            confirmed: BTreeMap::new(),
+            unreported: BTreeMap::new(),
             dirty: BTreeSet::new(),
             dirty_chunks: BTreeSet::new(),
             absent: BTreeSet::new(),
@@ -473,6 +472,18 @@ impl Controller {
     pub fn partitions(&self, topic: Uuid) -> Vec<(i32, PartitionState)> {
         let found = self.chunks.partitions(topic).into_iter();
         found.filter_map(|found| Some((found.partition, found.state?))).collect()
+    }
+
+    /// Returns the index of the KafkaPartitions object that stores a partition.
+    #[must_use]
+    pub fn chunk_of(&self, key: PartitionKey) -> Option<u32> {
+        self.chunks.find(key).map(|(chunk, _)| chunk)
+    }
+
+    /// Returns the UID of the KafkaTopic with this name.
+    #[must_use]
+    pub fn topic_uid(&self, name: &str) -> Option<String> {
+        self.topics.get(name)?.object.metadata.uid.clone()
     }
 
     /// Returns whether any stored partition state names the broker as its leader.

@@ -1,4 +1,8 @@
-//! Deprecated names of renamed items.
+//! Deprecated items.
+
+use std::collections::BTreeMap;
+
+use milena_crds::partition::Generation;
 
 use crate::{BalanceStatus, Controller, HandledAnnotation, HandledElectionRequest};
 
@@ -15,6 +19,10 @@ pub type BalanceStanding = BalanceStatus;
 pub type WishesDone = HandledElectionRequest;
 
 impl Controller {
+    /// Does nothing.
+    #[deprecated(note = "only leaders remove ISR members")]
+    pub fn confirm_alive(&mut self, _confirmed: BTreeMap<i32, Generation>) {}
+
     /// Deprecated name of [`Self::election_request_done`].
     #[deprecated(note = "renamed to `election_request_done`")]
     pub fn wishes_done(&mut self, name: &str) {

@@ -154,7 +154,7 @@ impl Controller {
         if requests.topics.is_empty() {
             return;
         }
-        unfinished.extend(&tally.changed);
+        unfinished.extend(tally.changed.keys());
         for (name, id, unread) in &requests.topics {
             let election_requests = || requests.wishes.iter().filter(|(key, _)| key.topic_id == *id);
             if election_requests().any(|(key, _)| unfinished.contains(key)) {

@@ -201,7 +201,16 @@ impl Controller {
     /// [`Controller::status_done`], and a KafkaPartitions object only after [`Controller::apply_chunk`] or
     /// [`Controller::chunk_failed`].
     pub fn plan(&mut self, now: Timestamp) -> Plan {
-        let mut plan = Plan::default();
+        let mut plan = self.plan_unreported(now);
+        let elections = std::mem::take(&mut self.unreported);
+        self.report_elections(elections, &mut plan);
+        plan
+    }
+
+    /// Like [`Controller::plan`], for a caller whose writes can fail. The plan has no Events or counts of elections,
+    /// which come from [`Controller::report_stored_elections`] instead.
+    pub fn plan_unreported(&mut self, now: Timestamp) -> Plan {
+        let (mut plan, mut has_elections) = (Plan::default(), false);
         self.update_handovers();
         self.expire_recovery_waits(now);
         for PartitionKey { topic_id, partition } in
@@ -227,15 +236,14 @@ impl Controller {
         let mut writes = Writes::new(&chunks, &name, now);
         if self.cluster.is_some() {
             let tally = self.hold_elections(&mut writes, &requests);
-            self.confirmed.clear();
             self.finish_election_requests(&requests, &tally, &chunks, &mut plan);
-            plan.unclean_elections = tally.unclean();
             if is_due && requests.reached_preferred_limit() {
                 self.rebalance = self.rebalance.schedule_now(now);
             }
-            plan.elections = tally.elections();
+            has_elections = !tally.changed.is_empty();
             plan.restored = self.completed_restore(&chunks);
-            plan.notes.extend(tally.notes(self));
+            plan.notes.extend(tally.hold_notes());
+            self.unreported.extend(tally.changed);
             self.mirrored.switch_partitions(&chunks, &mut writes);
         }
         self.report_missing_topics(&mut writes, &mut plan.notes, now);
@@ -254,9 +262,7 @@ impl Controller {
             self.reconcile_topic(&name, &chunks, &mut writes, &mut plan, now);
         }
         match self.placer_mut(&chunks) {
-            Some((placer, view)) => {
-                placer.finish_plan(&view, &mut writes, !plan.elections.is_empty(), completed_moves)
-            }
+            Some((placer, view)) => placer.finish_plan(&view, &mut writes, has_elections, completed_moves),
             None => self.placer.reset(0),
         }
         plan.runs = std::mem::take(&mut writes.runs);
@@ -494,9 +500,6 @@ impl Controller {
             waiting.extend(recovery.map(|recovery| (key, recovery)));
             let Some((next, why)) = found else {
                 leaders.extend(state.leader);
-                if let Some(next) = self.remove_dead(key, &state) {
-                    writes.replace(chunk, name, &next);
-                }
                 if state.leader.is_none() {
                     if requests.is_unclean(&ballot) && !ballot.candidates().is_empty() {
                         tally.pending.push(key);
@@ -507,7 +510,6 @@ impl Controller {
                 }
                 continue;
             };
-            let next = self.without_dead(key, next);
             leaders.extend(next.leader);
             tally.count(key, &next, self.reported_reason(&state, why));
             writes.replace(chunk, name, &next);

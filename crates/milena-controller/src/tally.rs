@@ -9,17 +9,17 @@ use uuid::Uuid;
 
 use crate::controller::Controller;
 use crate::election::ElectionReason;
-use crate::plan::Note;
+use crate::plan::{Note, Plan};
 
 /// Maximum number of partitions listed in an Event. The rest are only counted.
 const MAX_LISTED: usize = 10;
 
-/// The leader elections of one call to [`Controller::plan`], counted for Events and metrics.
+/// The new state of each partition that had an election, and the reason.
+type Elections = BTreeMap<PartitionKey, (PartitionState, ElectionReason)>;
+
+/// The leader elections of one call to [`Controller::plan`].
 #[derive(Debug, Default)]
 pub(crate) struct ElectionTally {
-    counts: BTreeMap<Reason, usize>,
-    /// By topic and reason: partitions that may have lost records, with their leaders.
-    losses: BTreeMap<(Uuid, Reason), Vec<(i32, i32)>>,
     /// Number of partitions whose stored state may be outdated, because an administrator declared an etcd
     /// restore. They have no leader until their latest state is recovered from the brokers.
     pub(crate) declared: usize,
@@ -27,7 +27,7 @@ pub(crate) struct ElectionTally {
     /// leader until their latest state is recovered from the brokers.
     pub(crate) found_older: usize,
     /// Every partition that changed.
-    pub(crate) changed: Vec<PartitionKey>,
+    pub(crate) changed: Elections,
     /// Partitions whose requested unclean election is waiting for log end offsets.
     pub(crate) pending: Vec<PartitionKey>,
 }
@@ -35,7 +35,60 @@ pub(crate) struct ElectionTally {
 impl ElectionTally {
     /// Counts a partition whose state changes to `next` for the reason `why`.
     pub(crate) fn count(&mut self, key: PartitionKey, next: &PartitionState, why: ElectionReason) {
-        self.changed.push(key);
+        self.changed.insert(key, (next.clone(), why));
+    }
+
+    /// Returns the Kubernetes Events about partitions that were put on hold.
+    pub(crate) fn hold_notes(&self) -> Vec<Note> {
+        let held = |reason: Reason, count: usize, why: &str| {
+            let message = format!(
+                "{why}: {count} partitions have no leader until every replica has reported its last known state"
+            );
+            (count > 0).then_some(Note { topic: None, warning: true, reason: reason.as_str(), message })
+        };
+        let declared = held(Reason::RestoreDeclared, self.declared, "etcd was restored from a backup");
+        let older = "brokers know newer partition states than the API server, possibly because etcd was restored from a backup";
+        let older = held(Reason::OlderStates, self.found_older, older);
+        declared.into_iter().chain(older).collect()
+    }
+}
+
+impl Controller {
+    /// Returns a plan with only the Events and counts of the elections that were stored since the last call. The
+    /// stored state decides, because a write can take effect although it has timed out.
+    pub fn report_stored_elections(&mut self) -> Plan {
+        let (mut stored, mut plan) = (Elections::new(), Plan::default());
+        for (key, (next, why)) in std::mem::take(&mut self.unreported) {
+            let Some((_, state)) = self.chunks.find(key) else { continue };
+            if state.partition_epoch < next.partition_epoch {
+                self.unreported.insert(key, (next, why));
+            } else if (state.leader, state.leader_epoch) == (next.leader, next.leader_epoch) {
+                stored.insert(key, (next, why));
+            }
+        }
+        self.report_elections(stored, &mut plan);
+        plan
+    }
+
+    /// Adds the Events and counts of `elections` to a plan.
+    pub(crate) fn report_elections(&self, elections: Elections, plan: &mut Plan) {
+        let mut counts = ElectionCounts::default();
+        elections.into_iter().for_each(|(key, (next, why))| counts.count(key, &next, why));
+        (plan.elections, plan.unclean_elections) = (counts.elections(), counts.unclean());
+        plan.notes.splice(..0, counts.notes(self));
+    }
+}
+
+/// Elections by reason.
+#[derive(Default)]
+struct ElectionCounts {
+    counts: BTreeMap<Reason, usize>,
+    /// By topic and reason: partitions that may have lost records, with their leaders.
+    losses: BTreeMap<(Uuid, Reason), Vec<(i32, i32)>>,
+}
+
+impl ElectionCounts {
+    fn count(&mut self, key: PartitionKey, next: &PartitionState, why: ElectionReason) {
         let mut lossy = |reason| {
             let leader = next.leader.unwrap_or_default();
             self.losses.entry((key.topic_id, reason)).or_default().push((key.partition, leader));
@@ -54,13 +107,13 @@ impl ElectionTally {
     }
 
     /// Returns the number of unclean elections.
-    pub(crate) fn unclean(&self) -> u64 {
+    fn unclean(&self) -> u64 {
         let unclean = self.losses.iter().filter(|((_, reason), _)| *reason == Reason::UncleanElection);
         unclean.map(|(_, partitions)| u64::try_from(partitions.len()).unwrap_or(u64::MAX)).sum()
     }
 
     /// Returns the number of leader changes, by reason.
-    pub(crate) fn elections(&self) -> BTreeMap<&'static str, usize> {
+    fn elections(&self) -> BTreeMap<&'static str, usize> {
         let mut elections = self.counts.clone();
         for ((_, reason), partitions) in &self.losses {
             *elections.entry(*reason).or_default() += partitions.len();
@@ -70,7 +123,7 @@ impl ElectionTally {
 
     /// Returns the Kubernetes Events that report the elections. Partitions with the same outcome share one
     /// Event.
-    pub(crate) fn notes(&self, controller: &Controller) -> Vec<Note> {
+    fn notes(&self, controller: &Controller) -> Vec<Note> {
         let count = |(reason, count): (&Reason, &usize)| {
             let (warning, message) = match *reason {
                 Reason::PartitionsOffline => {
@@ -115,17 +168,7 @@ impl ElectionTally {
                 message: format!("{}: {how}", named(partitions)),
             }
         };
-        let held = |reason: Reason, count: usize, why: &str| {
-            let message = format!(
-                "{why}: {count} partitions have no leader until every replica has reported its last known state"
-            );
-            (count > 0).then_some(Note { topic: None, warning: true, reason: reason.as_str(), message })
-        };
-        let declared = held(Reason::RestoreDeclared, self.declared, "etcd was restored from a backup");
-        let older = "brokers know newer partition states than the API server, possibly because etcd was restored from a backup";
-        let older = held(Reason::OlderStates, self.found_older, older);
-        let held = declared.into_iter().chain(older);
-        self.counts.iter().map(count).chain(self.losses.iter().map(loss)).chain(held).collect()
+        self.counts.iter().map(count).chain(self.losses.iter().map(loss)).collect()
     }
 }
 

@@ -13,6 +13,7 @@ mod endpoint;
 mod exchange;
 mod frame;
 pub mod introduction;
+pub mod isr_changes;
 pub mod keys;
 pub mod known_states;
 pub mod lag;

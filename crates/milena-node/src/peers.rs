@@ -8,7 +8,7 @@
 //! - `fetcher` is the follower's side of a connection, and [`session`] is the leader's side.
 //! - [`transport`] carries records through the bucket, and [`references`] replaces them with their location there.
 //! - `fetcher_group` spreads the partitions of one leader over the connections.
-//! - `isr` changes the in-sync replicas.
+//! - `isr` decides on changes of the in-sync replicas, and `isr_routes` gets them stored.
 //! - `health` tracks the state of the other brokers, and [`probe`] checks whether they are running.
 //!
 //! All traffic uses the internal port, on which both ends prove their [`identity`].
@@ -23,6 +23,7 @@ mod health;
 pub mod identity;
 mod isolation;
 mod isr;
+mod isr_routes;
 pub mod probe;
 pub mod references;
 mod rejoin;
@@ -55,12 +56,14 @@ use copy_sources::CopySources;
 use fetcher::Command;
 use fetcher_group::FetcherGroup;
 use health::Health;
+use isr_routes::IsrRoutes;
 use session::Session;
 use throttled::FollowerThrottle;
 
 pub use client::PeerRequestError;
 pub use first_release::{question_of_first_release, serve_first_release};
 pub use identity::Identity;
+pub use isr_routes::relay_isr_changes;
 #[cfg(test)]
 pub use probe::note_hang_up;
 pub use probe::wait_for_next_leader;
@@ -153,6 +156,7 @@ impl Peers {
     /// Starts the task that maintains the ISRs of led partitions until shutdown.
     pub fn start(self: &Arc<Self>, stop: watch::Receiver<bool>) {
         if let Some(waiting) = self.replication.waiting.lock().take() {
+            tokio::spawn(isr_routes::write_directly(self.clone(), stop.clone()));
             tokio::spawn(isr::maintain(self.clone(), waiting, stop));
         }
     }
@@ -183,6 +187,7 @@ pub struct Replication {
     /// Partitions whose ISR may have to change.
     isr_checks: mpsc::UnboundedSender<Arc<Partition>>,
     waiting: Mutex<Option<mpsc::UnboundedReceiver<Arc<Partition>>>>,
+    isr_routes: IsrRoutes,
 }
 
 impl Default for Replication {
@@ -200,6 +205,7 @@ impl Default for Replication {
             relief: watch::Sender::default(),
             isr_checks,
             waiting: Mutex::new(Some(waiting)),
+            isr_routes: IsrRoutes::default(),
         }
     }
 }
@@ -234,14 +240,9 @@ impl Replication {
         self.health.lock().peer_health(broker, &partition.key())
     }
 
-    /// Returns a snapshot of the other brokers' health, after ending any expired grace periods.
-    ///
-    /// When a broker dies, the operator has a grace period in which to remove it from the ISRs. After that,
-    /// this broker removes it from the ISRs of the partitions that it leads.
+    /// Returns a snapshot of the other brokers' health.
     fn current_health(&self) -> Health {
-        let mut health = self.health.lock();
-        health.expire_operator_grace(Instant::now());
-        health.clone()
+        self.health.lock().clone()
     }
 
     /// Advances the followers' timeouts by one health check interval, of length `round`, and returns a
@@ -259,8 +260,8 @@ impl Replication {
         self.health.lock().keeps_silent_followers_in_isr = keep;
     }
 
-    fn note_no_process(&self, follower: i32, image: &ClusterImage) {
-        if self.health.lock().on_no_process(follower, image, Instant::now()) {
+    fn note_no_process(&self, follower: i32) {
+        if self.health.lock().on_no_process(follower) {
             self.deaths.notify_one();
         }
     }
@@ -270,7 +271,7 @@ impl Replication {
     }
 
     fn add_session(&self, follower: i32, session: &Arc<Session>) {
-        if self.health.lock().on_follower_connected(follower, Instant::now()) {
+        if self.health.lock().on_follower_connected(follower) {
             self.deaths.notify_one();
         }
         let mut sessions = self.sessions.lock();

@@ -52,6 +52,8 @@ pub struct PublishedState {
     pub internal: Option<Endpoint>,
     /// Whether the broker forwards the operator's requests to its schema registry.
     pub serves_schemas: bool,
+    /// Whether the broker hands over its ISR changes on request.
+    pub relays_isr: bool,
     /// The public key with which this broker authenticates the operator, as the operator wrote it to the
     /// Lease.
     pub operator: Option<PublicKey>,
@@ -125,6 +127,7 @@ pub fn read(cluster: &str, lease: &Lease) -> Option<(i32, ParsedLease)> {
         pod_ip: note(names::POD_IP).cloned(),
         internal,
         serves_schemas: protocol_version >= SCHEMAS_VERSION,
+        relays_isr: has_feature("milena.isr.relay.version"),
         operator: note(names::OPERATOR_KEY).and_then(|text| read_operator(text, incarnation)),
         version: note(names::BROKER_VERSION).cloned(),
         object_storage: note(names::OBJECT_STORAGE).filter(|_| is_held).cloned(),

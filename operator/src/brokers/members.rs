@@ -22,6 +22,8 @@ pub struct Process {
     pub internal: Option<Endpoint>,
     /// Whether the broker forwards the operator's requests to its schema registry.
     pub serves_schemas: bool,
+    /// Whether the broker hands over its ISR changes on request.
+    pub relays_isr: bool,
 }
 
 impl Process {
@@ -93,7 +95,7 @@ impl Brokers {
     /// address, because the address and key in its Lease could be an attacker's.
     pub fn processes(&self) -> BTreeMap<i32, Process> {
         let process =
-            |id: i32, PublishedState { epoch, pod_ip, internal, serves_schemas, .. }: &PublishedState| {
+            |id: i32, published @ PublishedState { epoch, pod_ip, internal, .. }: &PublishedState| {
                 // Use the broker's entry in the membership object only if the entry has the broker's current
                 // epoch or its current pod's address. Other entries may be outdated: a membership object that
                 // was restored from a backup has the addresses of the original cluster's pods.
@@ -105,7 +107,8 @@ impl Brokers {
                     Some(known) => (known.address.map(|address| address.to_string()), known.endpoint),
                     None => (None, None),
                 };
-                Process { epoch: *epoch, pod_ip, internal, serves_schemas: *serves_schemas }
+                let PublishedState { serves_schemas, relays_isr, .. } = *published;
+                Process { epoch: *epoch, pod_ip, internal, serves_schemas, relays_isr }
             };
         self.parsed_leases().map(|(id, parsed)| (id, process(id, &parsed.published))).collect()
     }

@@ -1,9 +1,10 @@
 //! Keeps a connection open to each broker. If it is reset and a reconnect is refused, the process has exited.
-//! This is known long before the Lease expires.
+//! This is known long before the Lease expires. The connection also carries the broker's ISR changes.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use milena_internal::Endpoint;
@@ -13,8 +14,10 @@ use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 
+use super::isr_relay;
 use crate::brokers::{ConnectedBrokers, Process};
 use crate::identity::Identity;
+use crate::state::Handle;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Delay after an inconclusive connection attempt.
@@ -39,7 +42,7 @@ impl Connections {
     }
 
     /// Keeps a connection open to each of these broker processes, and closes all other connections.
-    pub fn hold(&mut self, processes: &BTreeMap<i32, Process>) {
+    pub fn hold(&mut self, handle: &Arc<Handle>, processes: &BTreeMap<i32, Process>) {
         self.held.retain(|broker, (held, task)| {
             let keep = processes.get(broker) == Some(held);
             if !keep {
@@ -53,7 +56,8 @@ impl Connections {
                 let auth = process
                     .internal
                     .map(|endpoint| (self.identity.clone(), endpoint, self.connected.clone()));
-                let task = tokio::spawn(keep_connected(gone, address, auth, self.exits.clone()));
+                let relay_to = process.relays_isr.then(|| Arc::clone(handle));
+                let task = tokio::spawn(keep_connected(gone, address, auth, relay_to, self.exits.clone()));
                 self.held.insert(*broker, (process.clone(), task));
             }
         }
@@ -91,10 +95,12 @@ pub async fn probe(address: SocketAddr) -> ProbeOutcome {
 /// refused reconnect does.
 ///
 /// `auth` has the keys for mutual authentication. A broker closes connections that do not authenticate.
+/// `relay_to` is the cluster that takes the broker's ISR changes, if its release hands them over.
 pub async fn keep_connected(
     process: ExitedProcess,
     address: SocketAddr,
     auth: Option<(Identity, Endpoint, ConnectedBrokers)>,
+    relay_to: Option<Arc<Handle>>,
     exits: mpsc::Sender<ExitedProcess>,
 ) {
     let (mut connected, mut policy) = (false, ReconnectPolicy::default());
@@ -108,7 +114,13 @@ pub async fn keep_connected(
                         match identity.authenticate(stream, process.0, *endpoint).await {
                             Ok(stream) => {
                                 let _held = presented.hold(process.0);
-                                until_closed(stream).await;
+                                match &relay_to {
+                                    Some(handle) => {
+                                        let ended = isr_relay::serve(stream, handle).await;
+                                        tracing::debug!(broker = process.0, ?ended, "connection closed");
+                                    }
+                                    None => until_closed(stream).await,
+                                }
                             }
                             Err(error) => {
                                 tracing::debug!(broker = process.0, %error, "failed to authenticate the liveness connection to a broker")
@@ -170,7 +182,7 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let (exits, mut gone) = mpsc::channel(1);
-        let task = tokio::spawn(keep_connected((3, 7), address, None, exits));
+        let task = tokio::spawn(keep_connected((3, 7), address, None, None, exits));
         // If the process still listens, a closed connection is reopened.
         drop(listener.accept().await.unwrap());
         let (stream, _) = listener.accept().await.unwrap();

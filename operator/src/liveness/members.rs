@@ -8,8 +8,6 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::api::{Patch, PatchParams};
@@ -18,7 +16,6 @@ use milena_crds::{KafkaCluster, KafkaPartitions, KafkaPartitionsSpec, names};
 use milena_internal::introduction::members::{Registration, annotation_of, object_name};
 use milena_internal::{Endpoint, Member};
 use serde_json::{Value, json};
-use tokio::time::sleep;
 
 use super::{Liveness, ProbeOutcome, probe};
 use crate::api::{MANAGER, owner, with_timeout};
@@ -27,34 +24,25 @@ use crate::context::Context;
 use crate::error::Error;
 use crate::state::Handle;
 
-/// Delay before trying again to update the keys and addresses in the membership object.
-const MEMBERS_WRITE_RETRY_DELAY: Duration = Duration::from_millis(250);
-
-/// Whether the operator is currently updating the registered keys and addresses of the cluster's members.
-#[derive(Clone, Default)]
-pub struct MembersUpdateInProgress(Arc<AtomicBool>);
-
 impl Liveness {
     /// Starts a background update of the object that lists the brokers' and the operator's keys and
     /// addresses, unless an update is already running.
     pub fn update_members(&self) {
         let (missing, cluster) = self.membership_changes();
         let Some(cluster) = cluster.filter(|_| missing != MembershipChanges::default()) else { return };
-        if self.context.may_write().is_err() || self.updating_members.0.swap(true, Ordering::AcqRel) {
+        if self.context.may_write().is_err() {
             return;
         }
-        let (handle, context, updating_members) =
-            (Arc::clone(&self.handle), self.context.clone(), self.updating_members.clone());
-        tokio::spawn(async move {
+        let (handle, context) = (Arc::clone(&self.handle), self.context.clone());
+        self.updating_members.start(&self.handle, async move {
             if let Err(error) = write_members(&handle, &context, &cluster, missing).await
                 && !error.is_benign()
             {
                 let (namespace, name) = &handle.name;
                 tracing::warn!(namespace, name, %error, "failed to update the cluster membership; retrying");
             }
-            sleep(MEMBERS_WRITE_RETRY_DELAY).await;
-            updating_members.0.store(false, Ordering::Release);
-            handle.wake_partitions.notify_one();
+            // Even after a success, brokers that did not respond are still unverified.
+            false
         });
     }
 

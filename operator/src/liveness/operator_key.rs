@@ -2,8 +2,6 @@
 //! preserve. This runs in the background, and elections never wait for it.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
 use futures::StreamExt as _;
 use k8s_openapi::api::coordination::v1::Lease;
@@ -12,7 +10,6 @@ use kube::api::{Patch, PatchParams};
 use milena_crds::names;
 use milena_internal::{PublicKey, operator_annotation};
 use serde_json::json;
-use tokio::time::sleep;
 
 use super::Liveness;
 use crate::api::{MANAGER, with_timeout};
@@ -24,28 +21,17 @@ use crate::state::Handle;
 
 /// Maximum number of concurrent Lease writes, to leave capacity for elections.
 const CONCURRENT_KEY_WRITES: usize = 8;
-/// Delay after a failed write.
-const KEY_WRITE_RETRY_DELAY: Duration = Duration::from_millis(250);
-
-/// Whether the operator's public key is being written to Leases.
-#[derive(Clone, Default)]
-pub struct KeyWriteInProgress(Arc<AtomicBool>);
 
 impl Liveness {
     /// Starts writing this operator's key to the Leases that lack it, unless that is already in progress.
     pub fn publish_operator_key(&self) {
         let key = self.context.identity.key();
-        let is_written = self.handle.state().brokers.lacking_operator_key(key).is_empty();
-        if is_written
-            || self.context.may_write().is_err()
-            || self.publishing_key.0.swap(true, Ordering::AcqRel)
-        {
+        let missing_key = self.handle.state().brokers.lacking_operator_key(key);
+        if missing_key.is_empty() {
             return;
         }
         let (handle, context, clock) = (Arc::clone(&self.handle), self.context.clone(), self.clock);
-        let publishing_key = self.publishing_key.clone();
-        tokio::spawn(async move {
-            let missing_key = handle.state().brokers.lacking_operator_key(key);
+        self.publishing_key.start(&self.handle, async move {
             let all = missing_key
                 .into_iter()
                 .map(|missing_key| write_key(&handle, &context, clock, missing_key, key));
@@ -54,14 +40,7 @@ impl Liveness {
             while let Some(is_written) = writes.next().await {
                 are_all &= is_written;
             }
-            if !are_all {
-                sleep(KEY_WRITE_RETRY_DELAY).await;
-            }
-            publishing_key.0.store(false, Ordering::Release);
-            // Brokers that started during these writes may still lack the operator's key in their Leases.
-            if !handle.state().brokers.lacking_operator_key(key).is_empty() {
-                handle.wake_partitions.notify_one();
-            }
+            are_all
         });
     }
 }

@@ -2,6 +2,8 @@
 //! versions, the operator reads the zone from the node and writes it to the broker's Lease, where all brokers
 //! see it.
 
+use std::sync::Arc;
+
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::Node;
 use kube::api::{Patch, PatchParams};
@@ -12,12 +14,34 @@ use serde_json::json;
 use super::Liveness;
 use crate::api::{MANAGER, ZONE_LABEL, with_timeout};
 use crate::brokers::ZoneUpdate;
+use crate::clock::Clock;
+use crate::context::Context;
 use crate::error::Error;
+use crate::state::Handle;
 
 impl Liveness {
-    /// Reads the zones of new nodes and updates Leases that have a different zone. Failures are retried in
-    /// the next reconcile.
-    pub async fn write_zones(&self) {
+    /// Starts reading the zones of new nodes and updating the Leases that have a different zone.
+    pub fn write_zones(&self) {
+        if !is_complete(&self.handle) {
+            let (handle, context, clock) = (Arc::clone(&self.handle), self.context.clone(), self.clock);
+            self.writing_zones.start(&self.handle, ZoneWriter { handle, context, clock }.run());
+        }
+    }
+}
+
+fn is_complete(handle: &Handle) -> bool {
+    let brokers = &handle.state().brokers;
+    brokers.unread_nodes().is_empty() && brokers.zone_updates().is_empty()
+}
+
+struct ZoneWriter {
+    handle: Arc<Handle>,
+    context: Context,
+    clock: Clock,
+}
+
+impl ZoneWriter {
+    async fn run(self) -> bool {
         let unread = self.handle.state().brokers.unread_nodes();
         for node in unread {
             match self.read_zone(&node).await {
@@ -26,7 +50,7 @@ impl Liveness {
             }
         }
         if self.context.may_write().is_err() {
-            return;
+            return false;
         }
         let zone_updates = self.handle.state().brokers.zone_updates();
         for ZoneUpdate { broker, zone } in zone_updates {
@@ -41,6 +65,7 @@ impl Liveness {
                 }
             }
         }
+        is_complete(&self.handle)
     }
 
     async fn read_zone(&self, node: &str) -> Result<Option<String>, Error> {

@@ -33,8 +33,8 @@ impl Events {
             tracing::info!(namespace, name, topic, reason = note.reason, "{}", note.message);
             let about = match &note.topic {
                 Some(topic) => {
-                    let write = plan.topics.iter().find(|write| write.name == *topic);
-                    Some(topic_reference(namespace, topic, write.and_then(|write| write.uid.clone())))
+                    let uid = handle.state().controller.topic_uid(topic);
+                    Some(topic_reference(namespace, topic, uid))
                 }
                 None => cluster.map(|cluster| cluster.object_ref(&())),
             };

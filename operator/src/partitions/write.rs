@@ -60,7 +60,7 @@ async fn write_and_apply(
     context: &Context,
     handle: &Handle,
     cluster: &KafkaCluster,
-    change: ChunkWrite,
+    mut change: ChunkWrite,
     version: Option<String>,
 ) -> Result<(), Error> {
     let base = {
@@ -70,11 +70,14 @@ async fn write_and_apply(
             state.controller.chunk_failed(&change);
             return Err(Error::Conflict);
         }
+        // Add the proposals only now, to include those that arrived while this write was queued.
+        state.proposals.apply(change.chunk, &mut change.spec);
         state.metadata_of(&change)
     };
     match write(context, cluster, version, base, &change).await {
         Ok(object) => {
             handle.state().apply_chunk_response(object);
+            handle.progress.send_replace(());
             Ok(())
         }
         Err(error) => {

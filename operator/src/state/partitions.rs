@@ -56,8 +56,9 @@ impl State {
     /// captured together, because a watch may deliver a newer version before the write, which an old decision
     /// must not overwrite (safety rule 1).
     pub fn plan(&mut self, now: Timestamp) -> (Plan, Versions) {
-        let mut plan = self.controller.plan(now);
-        for chunk in self.chunks_with_old_metadata() {
+        let mut plan = self.controller.plan_unreported(now);
+        let proposed = self.proposals.next_chunks(&self.controller);
+        for chunk in proposed.into_iter().chain(self.chunks_with_old_metadata()) {
             if let Some(spec) = self.controller.chunk(chunk)
                 && plan.chunks.iter().all(|write| write.chunk != chunk)
             {
@@ -131,6 +132,7 @@ impl State {
             self.controller.forget_deletions(&object.spec);
         }
         self.objects.known.insert(chunk, known);
+        self.proposals.resolve(chunk, &object.spec);
         self.controller.apply_chunk(chunk, object.spec);
     }
 

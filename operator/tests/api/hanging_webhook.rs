@@ -2,8 +2,6 @@
 //! every write takes `timeoutSeconds`.
 
 use std::collections::BTreeMap;
-use std::path::Path;
-use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -21,11 +19,11 @@ use milena_test_support::{
     skip::skip_without_loopback_range,
 };
 use serde_json::json;
-use tempfile::TempDir;
 use tokio::net::TcpListener;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::{ServerConfig, crypto::ring};
 
+use crate::broker::Broker;
 use crate::now;
 use crate::operator::{Operator, apply, until};
 
@@ -98,47 +96,6 @@ async fn operator_becomes_leader_although_writes_outlast_its_lease() {
         .await;
 }
 
-/// A broker process with its own loopback address, configured as in a pod.
-struct Broker {
-    process: Child,
-    _directory: TempDir,
-}
-
-impl Broker {
-    fn start(plane: &ControlPlane, id: u8) -> Self {
-        let directory = TempDir::new().unwrap();
-        let kubeconfig = directory.path().join("kubeconfig");
-        std::fs::write(&kubeconfig, plane.kubeconfig()).unwrap();
-        let [.., high, low] = std::process::id().to_be_bytes();
-        let address = format!("127.{}.{low}.{}", 1 + high % 250, 10 + id);
-        let program = Path::new(env!("CARGO_BIN_EXE_milena-operator")).with_file_name("milena-broker");
-        let process = Command::new(program)
-            .args(["--listen", &format!("{address}:9092"), "--http-listen", &format!("{address}:9404")])
-            .args(["--log", "warn", "--data-dir"])
-            .arg(directory.path().join("data"))
-            .env("KUBECONFIG", kubeconfig)
-            .envs([("MILENA_CLUSTER", "demo"), ("MILENA_NAMESPACE", "default"), ("MILENA_POD_IP", &address)])
-            .env("MILENA_POD_NAME", format!("demo-{id}"))
-            .stdout(Stdio::null())
-            .spawn()
-            .expect("milena-broker is not built: run cargo build -p milena-broker");
-        Self { process, _directory: directory }
-    }
-
-    fn signal(&self, signal: &str) {
-        assert!(
-            Command::new("kill").args([signal, &self.process.id().to_string()]).status().unwrap().success()
-        );
-    }
-}
-
-impl Drop for Broker {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
-    }
-}
-
 struct Cluster(Client);
 
 impl Cluster {
@@ -207,7 +164,7 @@ async fn only_failed_brokers_lose_leadership_while_a_webhook_hangs() {
     let mut operators: BTreeMap<_, _> =
         ["one", "two"].map(|name| (name.to_owned(), Operator::start(&plane.kubeconfig(), name))).into();
     apply(&plane.client, "KafkaCluster", "demo", json!({ "brokers": 3, "storage": { "size": "1Gi" } })).await;
-    let brokers = [0, 1, 2].map(|id| Broker::start(&plane, id));
+    let brokers = [0, 1, 2].map(|id| Broker::start(&plane.kubeconfig(), id));
     let topic = json!({ "cluster": "demo", "partitions": 6, "replicas": 3 });
     apply(&plane.client, "KafkaTopic", "before", topic.clone()).await;
     let before = cluster.wait_until_in_sync(6).await;

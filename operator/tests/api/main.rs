@@ -3,11 +3,13 @@
 #![allow(clippy::expect_used, clippy::indexing_slicing, clippy::panic, clippy::unwrap_used)]
 
 mod backup;
+mod broker;
 mod cluster_setup;
 mod connect;
 mod crd_deletion;
 mod hanging_webhook;
 mod helm_install;
+mod isr_relay;
 mod legacy_rbac;
 mod mirrors;
 mod multiple_operators;

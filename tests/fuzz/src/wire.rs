@@ -50,6 +50,8 @@ pub fn inquiry(input: &[u8]) {
     }
     let _ = Request::decode(input);
     let _ = log_ends::Response::decode(input);
+    let _ = milena_internal::isr_changes::Proposals::decode(input);
+    let _ = milena_internal::isr_changes::Report::decode(input);
     let _ = milena_internal::packs::Request::decode(input);
     let _ = milena_internal::packs::Response::decode(input);
     let _ = milena_internal::restore_points::Request::decode(input);

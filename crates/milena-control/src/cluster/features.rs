@@ -14,6 +14,7 @@ const OWN: &[(&str, i16)] = &[
     (NEARBY_READS, 1),
     (LOG_REPAIR, 1),
     (WITHDRAWAL, 1),
+    (ISR_RELAY, 1),
 ];
 
 /// Enables share groups at level 1, and their dead-letter topics at level 2.
@@ -50,6 +51,10 @@ static HAS_OBJECT_STORAGE: AtomicBool = AtomicBool::new(false);
 /// The feature that a broker declares if it hides withdrawn brokers from clients. It is not listed in ApiVersions
 /// responses.
 pub const WITHDRAWAL: &str = "milena.withdrawal.version";
+
+/// The feature that a broker declares if it hands its ISR changes to an operator that asks for them. It is not listed
+/// in ApiVersions responses.
+pub const ISR_RELAY: &str = "milena.isr.relay.version";
 
 /// The entry that marks a broker as withdrawn from its Services. No broker declares it for itself, so it is
 /// never a feature of the cluster.

@@ -125,3 +125,23 @@ fn partition_has_no_leader_while_its_log_is_offline() {
     world.settle();
     assert!(world.states("a").iter().all(|state| state.leader == Some(0)));
 }
+
+#[test]
+fn election_is_reported_once_when_it_is_stored() {
+    let mut world = World::new(1);
+    world.create("a", 3);
+    world.settle();
+    world.start(0, true);
+    let mut timed_out = Vec::new();
+    for _ in 0..2 {
+        let plan = world.controller.plan_unreported(world.now);
+        assert!(plan.notes.is_empty() && plan.elections.is_empty());
+        world.controller.chunk_failed(&plan.chunks[0]);
+        assert_eq!(world.controller.report_stored_elections(), crate::Plan::default());
+        timed_out = plan.chunks;
+    }
+    world.controller.apply_chunk(0, timed_out.remove(0).spec);
+    let report = world.controller.report_stored_elections();
+    assert_eq!((report.notes.len(), report.elections), (1, [("LeadersRestarted", 3)].into()));
+    assert_eq!(world.controller.report_stored_elections(), crate::Plan::default());
+}

@@ -146,7 +146,7 @@ impl Fetcher {
     }
 
     /// Fetches from the leader, and reconnects after errors, until this broker shuts down. Connects before
-    /// `rejoin_at` only if writes need one of the replicas.
+    /// `rejoin_at` only if writes need one of the replicas, or if the operator stores the ISR changes.
     pub async fn run(mut self, mut commands: UnboundedReceiver<Command>, rejoin_at: Instant) {
         let mut waits = RECONNECT_WAITS.build();
         loop {
@@ -157,7 +157,10 @@ impl Fetcher {
                 continue;
             }
             let begun = Instant::now();
-            if begun < rejoin_at && self.followed.values().all(|one| rejoin::can_wait(&one.partition)) {
+            if begun < rejoin_at
+                && rejoin::writes_directly(&self.peers, self.leader)
+                && self.followed.values().all(|one| rejoin::can_wait(&one.partition))
+            {
                 if !self.pause(rejoin::INTERVAL.min(rejoin_at - begun), &mut commands).await {
                     return;
                 }

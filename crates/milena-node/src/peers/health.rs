@@ -11,7 +11,7 @@ use std::{
 };
 
 use milena_control::cluster::ClusterImage;
-use milena_crds::partition::{Offline, PartitionKey, PartitionState};
+use milena_crds::partition::{Offline, PartitionKey};
 use milena_replication::PeerHealth;
 use tokio::time::Instant;
 
@@ -19,28 +19,6 @@ use tokio::time::Instant;
 /// but has stopped sending. After that, the follower can be removed from the ISR. A follower that is not
 /// connected gets more time, because it must find the leader first.
 const SILENT_FOLLOWER_WAIT_MS: i64 = 1_000;
-
-/// Time that a leader waits for the operator to remove a dead broker from ISRs before doing so itself.
-/// Waiting saves API server writes, because the operator updates each KafkaPartitions resource once for both
-/// ISR removals and leader elections (safety rule 7).
-const OPERATOR_GRACE: Duration = Duration::from_secs(1);
-
-/// Number of pending elections for which the operator gets one [`OPERATOR_GRACE`]. It plans all elections before
-/// it writes the first.
-const ELECTIONS_PER_GRACE: usize = 5_000;
-
-/// Replaces [`OPERATOR_GRACE`] once the operator has elected new leaders for all partitions that a dead
-/// broker led.
-///
-/// The operator removes the dead broker from the ISRs in the same writes, but skips partitions whose leader
-/// did not respond to it in time. Those leaders must remove the broker themselves. They should do so soon,
-/// because `acks=all` writes block until then.
-const POST_ELECTION_GRACE: Duration = Duration::from_millis(50);
-
-/// Added to [`POST_ELECTION_GRACE`] for each leader after the second that has the dead broker in an ISR, up to
-/// [`OPERATOR_GRACE`]. Many leaders that write at once conflict with each other and with the operator, whose single
-/// write would have served them all. Applies only if the broker led no partition, as after a clean shutdown.
-const GRACE_PER_LEADER: Duration = Duration::from_millis(100);
 
 /// Maximum time that a request waits for a new leader after the old leader has disconnected. When a broker
 /// dies, its clients ask other brokers for metadata within a millisecond, usually before the election.
@@ -87,12 +65,7 @@ struct BrokerHealth {
     hung_up: Option<Disconnect>,
     /// Whether the broker's connection closed and its port refuses connections. Cleared when it reconnects.
     has_no_process: bool,
-    /// Whether the operator or this broker must remove the other broker from the ISRs. `None` unless that
-    /// broker is considered dead, because its port refuses connections or its Lease has expired.
-    death: Option<IsrRemoval>,
     heard: Activity,
-    /// Number of partitions that the dead broker still led when the operator last made progress.
-    pending_elections: Option<usize>,
 }
 
 /// The state of a broker's Lease in the metadata image.
@@ -110,16 +83,6 @@ enum Lease {
 struct Disconnect {
     first: Instant,
     last: Instant,
-}
-
-/// Who is responsible for removing a dead broker from the ISRs: the operator or this broker.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum IsrRemoval {
-    /// The operator is expected to remove the dead broker from the ISRs before this deadline.
-    LeftToOperator(Instant),
-    /// The operator has not removed the dead broker in time. This broker must remove it from the ISRs of the
-    /// partitions that this broker leads.
-    LeftToThisBroker,
 }
 
 /// How long a follower has sent nothing. It is counted in health check ticks, so that a pause of this broker
@@ -158,19 +121,15 @@ impl Health {
                 (Lease::Renewed(_), _) => record.expired_at = Some(now),
                 _ => {}
             }
-            record.update_death(now);
-            record.follow_elections(*id, image, now);
         }
     }
 
     /// Notes that a follower has connected to this broker. Returns true if its process was considered dead
     /// until now.
-    pub fn on_follower_connected(&mut self, broker: i32, now: Instant) -> bool {
+    pub fn on_follower_connected(&mut self, broker: i32) -> bool {
         let record = self.brokers.entry(broker).or_default();
         record.hung_up = None;
-        let was_dead = std::mem::take(&mut record.has_no_process);
-        record.update_death(now);
-        was_dead
+        std::mem::take(&mut record.has_no_process)
     }
 
     /// Handles a successful connection to a leader.
@@ -197,13 +156,9 @@ impl Health {
     }
 
     /// Notes that a follower's process has exited: it has no replication session left, and its port refuses
-    /// connections. Returns false if that was already known. `image` is the current metadata image.
-    pub fn on_no_process(&mut self, broker: i32, image: &ClusterImage, now: Instant) -> bool {
-        let record = self.brokers.entry(broker).or_default();
-        let is_new = !std::mem::replace(&mut record.has_no_process, true);
-        record.update_death(now);
-        record.follow_elections(broker, image, now);
-        is_new
+    /// connections. Returns false if that was already known.
+    pub fn on_no_process(&mut self, broker: i32) -> bool {
+        !std::mem::replace(&mut self.brokers.entry(broker).or_default().has_no_process, true)
     }
 
     /// Handles one periodic health check. `round` is the interval between checks.
@@ -226,46 +181,14 @@ impl Health {
         });
     }
 
-    /// Stops waiting for the operator to remove dead brokers from the ISRs if its deadline has passed at
-    /// `now`. This broker must then remove them itself.
-    pub fn expire_operator_grace(&mut self, now: Instant) {
-        if self.next_due().is_some_and(|due| due <= now) {
-            for removal in self.brokers.values_mut().filter_map(|record| record.death.as_mut()) {
-                *removal = IsrRemoval::LeftToThisBroker;
-            }
-        }
-    }
-
-    /// Returns when this broker stops waiting for the operator and removes the dead brokers from the ISRs itself.
-    ///
-    /// Brokers that fail together share the latest of their deadlines. Otherwise each leader would write once per
-    /// dead broker, and each of these writes would make the operator's pending elections conflict.
-    pub fn next_due(&self) -> Option<Instant> {
-        let until = |record: &BrokerHealth| match record.death {
-            Some(IsrRemoval::LeftToOperator(until)) => Some(until),
-            _ => None,
-        };
-        self.brokers.values().filter_map(until).max()
-    }
-
     /// Returns the health of a broker as a follower of the partition `key`.
     pub fn peer_health(&self, broker: i32, key: &PartitionKey) -> PeerHealth {
         let Some(record) = self.brokers.get(&broker) else { return PeerHealth::Dead };
-        match (&record.lease, record.death) {
-            (Lease::Renewed(offline), None) if !offline.contains(key) => self.health_from_activity(record),
-            (_, Some(IsrRemoval::LeftToOperator(_))) => PeerHealth::Well,
+        match &record.lease {
+            Lease::Renewed(offline) if !record.has_no_process && !offline.contains(key) => {
+                self.health_from_activity(record)
+            }
             _ => PeerHealth::Dead,
-        }
-    }
-
-    /// Like [`Health::peer_health`], but the operator's grace period covers only members of the ISR in `state`.
-    /// Otherwise, the leader of an idle partition would add back a dead broker that the operator has just removed.
-    pub fn health_for_isr(&self, broker: i32, key: &PartitionKey, state: &PartitionState) -> PeerHealth {
-        let is_dead = self.brokers.get(&broker).is_some_and(|record| record.death.is_some());
-        if is_dead && state.in_isr(broker).is_none() {
-            PeerHealth::Dead
-        } else {
-            self.peer_health(broker, key)
         }
     }
 
@@ -283,12 +206,11 @@ impl Health {
     }
 
     /// Returns whether this broker may have to shrink the ISRs of partitions that it leads. That is the case
-    /// if another broker has offline replicas, or if the operator has not removed a dead broker from the ISRs
-    /// in time.
+    /// if another broker is dead or has offline replicas.
     pub fn requires_isr_removals(&self) -> bool {
-        self.brokers.values().any(|record| {
-            record.death == Some(IsrRemoval::LeftToThisBroker)
-                || matches!(&record.lease, Lease::Renewed(offline) if !offline.is_empty())
+        self.brokers.values().any(|record| match &record.lease {
+            Lease::Renewed(offline) => record.has_no_process || !offline.is_empty(),
+            Lease::Expired | Lease::Unknown => true,
         })
     }
 
@@ -325,46 +247,6 @@ impl Health {
     pub fn elections(&self, now: Instant) -> Vec<(i32, Instant)> {
         let ends = |(id, record): (&i32, &BrokerHealth)| Some((*id, record.hung_up?.first + ELECTION_WAIT));
         self.brokers.iter().filter_map(ends).filter(|(_, end)| *end > now).collect()
-    }
-}
-
-impl BrokerHealth {
-    /// Updates whether the broker is considered dead. If it reconnects and then dies again, the operator gets
-    /// a new grace period to remove it from the ISRs.
-    fn update_death(&mut self, now: Instant) {
-        self.death = match self.lease {
-            Lease::Renewed(_) if !self.has_no_process => None,
-            // The broker is missing from the metadata image. Partition leaders remove such a broker from
-            // their ISRs at once, so do not start a grace period for the operator to remove it.
-            Lease::Unknown => self.death,
-            _ => self.death.or(Some(IsrRemoval::LeftToOperator(now + OPERATOR_GRACE))),
-        };
-    }
-
-    /// Adjusts the operator's deadline to the progress of its elections for a dead broker's partitions.
-    ///
-    /// The grace period restarts while elections continue, because ISR changes would conflict with the operator's
-    /// writes and delay both. It ends soon after the last election, because the operator has then made its writes.
-    fn follow_elections(&mut self, broker: i32, image: &ClusterImage, now: Instant) {
-        let Some(IsrRemoval::LeftToOperator(until)) = &mut self.death else {
-            self.pending_elections = None;
-            return;
-        };
-        let states = || image.topics.values().flat_map(|topic| topic.partitions.iter().flatten());
-        let pending = states().filter(|state| state.leader == Some(broker)).count();
-        if pending == 0 && self.pending_elections.is_some() {
-            *until = (now + POST_ELECTION_GRACE).min(*until);
-        } else if pending == 0 {
-            let affected = states().filter(|state| state.in_isr(broker).is_some());
-            let leaders: BTreeSet<i32> = affected.filter_map(|state| state.leader).collect();
-            let further = u32::try_from(leaders.len().saturating_sub(2)).unwrap_or(u32::MAX);
-            let grace = (POST_ELECTION_GRACE + GRACE_PER_LEADER * further).min(OPERATOR_GRACE);
-            *until = (now + grace).min(*until);
-        } else if self.pending_elections.is_none_or(|before| pending < before) {
-            self.pending_elections = Some(pending);
-            let periods = u32::try_from(pending.div_ceil(ELECTIONS_PER_GRACE)).unwrap_or(1);
-            *until = now + OPERATOR_GRACE * periods;
-        }
     }
 }
 

@@ -1,23 +1,20 @@
-//! Maintains the ISRs of the partitions that this broker leads, and writes changes in batches.
+//! Decides on changes to the ISRs of the partitions that this broker leads.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{
-        Arc, Weak,
-        atomic::{AtomicUsize, Ordering},
-    },
+    sync::{Arc, Weak},
     time::Duration,
 };
 
-use milena_control::{IsrChange, cluster::ClusterImage};
+use milena_control::cluster::ClusterImage;
 use milena_crds::partition::{Offline, PartitionKey};
 use milena_replicas::{Partition, View};
-use milena_replication::{Change, Outcome, PeerHealth};
+use milena_replication::{Change, PeerHealth};
 use tokio::{
     sync::{mpsc::UnboundedReceiver, watch},
-    time::{Instant, MissedTickBehavior, interval, sleep_until},
+    time::{MissedTickBehavior, interval},
 };
-use tracing::{debug, info};
+use tracing::info;
 
 use super::{
     Peers, health::Health, isolation, isolation::IsolationDetector, silent_ingress::follower_health,
@@ -25,9 +22,6 @@ use super::{
 
 /// Interval between checks for lagging followers and for ISR changes that must be retried.
 const TICK: Duration = Duration::from_millis(500);
-/// Number of times that a partition under reassignment is checked again right after an ISR change. When a new
-/// replica joins the ISR, a second change can complete the reassignment.
-const REASSIGNMENT_RECHECKS: usize = 1;
 
 /// Checks and changes ISRs until shutdown.
 pub async fn maintain(
@@ -44,7 +38,6 @@ pub async fn maintain(
     let mut health = peers.replication.current_health();
     let mut followers = Followers::default();
     loop {
-        let due = health.next_due();
         let to_check = tokio::select! {
             biased;
             _ = stop.wait_for(|stop| *stop) => return,
@@ -62,8 +55,6 @@ pub async fn maintain(
                 back.for_each(|(id, _)| peers.replication.close_sessions(*id));
                 if !up(&before.image).eq(up(&view.image)) {
                     led_partitions(&view, |_| true)
-                } else if due.is_some() && health.next_due() != due {
-                    led_partitions(&view, |partition| has_dead(partition, &health))
                 } else if health.requires_isr_removals() {
                     // This broker may have become the leader of partitions whose ISR still contains a dead
                     // broker. Collect all such partitions now, so that their ISR changes are written in one
@@ -76,10 +67,6 @@ pub async fn maintain(
             () = peers.replication.deaths.notified() => {
                 health = peers.replication.current_health();
                 led_partitions(&peers.node.view(), |_| true)
-            }
-            () = sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() => {
-                health = peers.replication.current_health();
-                led_partitions(&peers.node.view(), |partition| has_dead(partition, &health))
             }
             partition = waiting.recv() => {
                 let mut to_check: Vec<_> = partition.into_iter().collect();
@@ -106,12 +93,7 @@ pub async fn maintain(
                 }
             }
         };
-        // Submit all changes together. The control plane then writes each KafkaPartitions object once, whereas
-        // every one of several smaller batches would touch most of the objects.
-        let mut more = propose_changes(&peers, &to_check, &health).await;
-        for _ in 0..REASSIGNMENT_RECHECKS {
-            more = propose_changes(&peers, &more, &health).await;
-        }
+        propose_changes(&peers, &to_check, &health);
     }
 }
 
@@ -187,13 +169,8 @@ fn led_in_changed_topics(
     open.filter(|replica| replica.is_leader() && wanted(replica)).cloned().collect()
 }
 
-/// Computes the ISR changes that these partitions need, and writes them to the control plane. Returns the
-/// changed partitions that are being reassigned, because they may need a further change.
-async fn propose_changes(
-    peers: &Peers,
-    partitions: &[Arc<Partition>],
-    health: &Health,
-) -> Vec<Arc<Partition>> {
+/// Computes the ISR changes that these partitions need, and submits them together, so that they share their writes.
+fn propose_changes(peers: &Peers, partitions: &[Arc<Partition>], health: &Health) {
     let max_lag_ms = peers.node.config().replica_lag_ms;
     let propose = |partition: &Arc<Partition>| {
         let state = partition.state();
@@ -202,54 +179,16 @@ async fn propose_changes(
     };
     let proposed: Vec<(Arc<Partition>, Change)> = partitions.iter().filter_map(propose).collect();
     if proposed.is_empty() {
-        return Vec::new();
+        return;
     }
-    let changes =
-        proposed.iter().map(|(partition, change)| IsrChange { key: partition.key(), change: change.clone() });
-    let changes = changes.collect();
-    let made = AtomicUsize::new(0);
-    // This callback gives each partition the outcome of its ISR change at once, without waiting for the rest
-    // of the batch.
-    let on_outcome = |index: usize, outcome: Outcome| {
-        let Some((partition, change)) = proposed.get(index) else { return };
-        let result = match outcome {
-            Outcome::Succeeded => "succeeded",
-            Outcome::Conflict => "conflict",
-            Outcome::Unknown => "unknown",
-        };
-        debug!(partition = %partition.name(), outcome = result, "ISR change completed");
-        made.fetch_add(usize::from(outcome == Outcome::Succeeded), Ordering::Relaxed);
-        peers.node.metrics.count_isr_change(change, outcome);
-        // A broker that restarts closes its sessions, whereas a slow one keeps them.
-        let is_running = |id| {
-            peers.replication.has_session(id) && health.peer_health(id, &partition.key()) != PeerHealth::Dead
-        };
-        if outcome == Outcome::Succeeded && removed_followers(change).any(is_running) {
-            peers.node.metrics.isr_lag_shrinks.inc();
-        }
-        partition.answered(change, outcome);
-    };
-    peers.node.control.change_isr(changes, Box::new(on_outcome)).await;
-    // Close the replication sessions of followers that were removed from an ISR as dead, so that they send
+    // Close the replication sessions of followers that are removed from an ISR as dead, so that they send
     // new fetches. A follower that reconnected while it was being removed would otherwise never fetch its
     // idle partitions again, and so never rejoin their ISRs.
     brokers_removed_as_dead(&proposed, health)
         .into_iter()
         .for_each(|id| peers.replication.close_sessions(id));
-    info!(
-        me = peers.node.id,
-        proposed = proposed.len(),
-        made = made.load(Ordering::Relaxed),
-        "submitted ISR changes"
-    );
-    let moved =
-        |(partition, change): (Arc<Partition>, Change)| change.new.is_reassigning().then_some(partition);
-    proposed.into_iter().filter_map(moved).collect()
-}
-
-/// Returns the brokers that leave the ISR but remain replicas.
-fn removed_followers(Change { old, new }: &Change) -> impl Iterator<Item = i32> {
-    new.replicas.iter().copied().filter(|id| old.in_isr(*id).is_some() && new.in_isr(*id).is_none())
+    info!(me = peers.node.id, proposed = proposed.len(), "submitted ISR changes");
+    peers.replication.isr_routes.submit(proposed);
 }
 
 /// Returns the brokers that the `proposed` changes remove from an ISR because they are considered dead. Such
@@ -273,7 +212,7 @@ mod tests {
         testing::{TEST_TIMEOUT, leads, until},
     };
     use milena_replication::Source;
-    use tokio::time::timeout;
+    use tokio::time::{Instant, timeout};
 
     use super::{
         super::{frame::Frames, session, wire::Hello},
@@ -396,7 +335,7 @@ mod tests {
         let (_stop, stopped) = watch::channel(false);
         tokio::spawn(session::serve(served, hello, 1, peers.clone(), stopped));
         until("it has called", || peers.replication.has_session(1));
-        propose_changes(&peers, &[partition], &Health::default()).await;
+        propose_changes(&peers, &[partition], &Health::default());
         let mut frames = Frames::new(1024);
         let ends = async { while frames.next(&follower).await.is_ok() {} };
         timeout(TEST_TIMEOUT, ends).await.expect("its exchange ends");

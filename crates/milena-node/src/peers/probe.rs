@@ -71,7 +71,7 @@ pub async fn probe_follower(peers: Arc<Peers>, follower: i32) {
                         me = peers.node.id,
                         follower, "follower disconnected and its port refuses connections; marking it dead"
                     );
-                    peers.replication.note_no_process(follower, &peers.node.view().image);
+                    peers.replication.note_no_process(follower);
                     note_hang_up(&peers, follower, error.kind());
                 }
                 return;
@@ -147,7 +147,7 @@ mod tests {
         image.brokers.insert(1, BrokerInfo { port, ..testing::broker_info(true) });
         peers.set_view(View { image: Arc::new(image), ..View::default() });
         probe_follower(peers.clone(), 1).await;
-        let is_dead = peers.replication.current_health().next_due().is_some();
+        let is_dead = peers.replication.current_health().requires_isr_removals();
         assert_eq!(peers.replication.deaths.notified().now_or_never().is_some(), is_dead);
         is_dead
     }

@@ -1,11 +1,14 @@
 //! Staggers a starting broker's first connections to its leaders.
 //!
-//! Each leader adds the broker to its ISRs with a write of its own. The API server retries concurrent writes to
-//! one KafkaPartitions object, so N simultaneous writes cost about N² / 2 attempts and delay elections.
+//! Without an operator, each leader adds the broker to its ISRs with a write of its own. The API server retries
+//! concurrent writes to one KafkaPartitions object, so N simultaneous writes cost about N² / 2 attempts.
 
 use std::time::Duration;
 
+use milena_control::cluster::ISR_RELAY;
 use milena_replicas::Partition;
+
+use super::Peers;
 
 /// Interval between the connections to two leaders. It is enough for one write to a busy API server.
 pub(super) const INTERVAL: Duration = Duration::from_millis(100);
@@ -18,6 +21,13 @@ const MAX_INTERVALS: u32 = 100;
 pub(super) fn delay(other_leaders: usize) -> Duration {
     let intervals = (other_leaders + 1).saturating_sub(IMMEDIATE_LEADERS);
     INTERVAL * u32::try_from(intervals).unwrap_or(u32::MAX).min(MAX_INTERVALS)
+}
+
+/// Returns whether `leader` probably writes its own ISR changes. The operator needs fewer writes if joins come together.
+pub(super) fn writes_directly(peers: &Peers, leader: i32) -> bool {
+    let can_relay =
+        peers.node.view().image.brokers.get(&leader).is_some_and(|info| info.features.level(ISR_RELAY) > 0);
+    !(can_relay && peers.replication.isr_routes.has_operator())
 }
 
 /// Returns whether `acks=all` writes succeed without this replica.

@@ -16,7 +16,7 @@ pub(super) fn follower_health(
     health: &Health,
     follower: i32,
 ) -> PeerHealth {
-    let of = |broker| health.health_for_isr(broker, &partition.key(), state);
+    let of = |broker| health.peer_health(broker, &partition.key());
     let can_be_spared = || {
         let members = state.isr.iter().map(|member| member.broker);
         let responsive = members.filter(|id| state.leader == Some(*id) || of(*id) == PeerHealth::Well);

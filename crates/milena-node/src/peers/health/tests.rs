@@ -1,5 +1,3 @@
-use milena_control::cluster::Topic;
-
 use super::*;
 use crate::testing::broker_info;
 
@@ -10,31 +8,6 @@ const SILENCE: Duration = Duration::from_secs(2);
 fn image(alive: &[i32]) -> Arc<ClusterImage> {
     let brokers = (0..3).map(|id| (id, broker_info(alive.contains(&id)))).collect();
     Arc::new(ClusterImage { brokers, ..ClusterImage::default() })
-}
-
-/// Like `image`, with one partition that `leader` leads.
-fn led_by(leader: i32, alive: &[i32]) -> Arc<ClusterImage> {
-    many_led_by(1, leader, alive)
-}
-
-fn many_led_by(partitions: usize, leader: i32, alive: &[i32]) -> Arc<ClusterImage> {
-    let mut image = image(alive).as_ref().clone();
-    let state = format!(
-        "replicas=1,2 leader={leader} leaderEpoch=5 partitionEpoch=7 isr=1.00000002-0,2.00000003-0 elr="
-    );
-    let partitions = vec![Some(state.parse().unwrap()); partitions];
-    let topic = Topic {
-        mirror: None,
-        origin: None,
-        remote: Default::default(),
-        id: key(0).topic_id,
-        name: "a".into(),
-        config: Default::default(),
-        replicas: None,
-        partitions,
-    };
-    image.put_topic(Arc::new(topic));
-    Arc::new(image)
 }
 
 fn health(alive: &[i32], now: Instant) -> Health {
@@ -149,7 +122,7 @@ fn follower_with_nothing_to_fetch_is_not_silent() {
 #[test]
 fn broker_counts_as_dead_for_its_offline_partitions() {
     let now = Instant::now();
-    let mut image = image(&[1, 2]).as_ref().clone();
+    let mut image = image(&[0, 1, 2]).as_ref().clone();
     image.brokers.get_mut(&2).unwrap().offline = Arc::new(Offline::named([key(3)].into()));
     let mut health = Health::default();
     health.on_image(&image, now);
@@ -160,124 +133,10 @@ fn broker_counts_as_dead_for_its_offline_partitions() {
 }
 
 #[test]
-fn operator_gets_time_to_remove_dead_brokers() {
-    let begun = Instant::now();
-    let mut health = health(&[1, 2], begun);
-    health.expire_operator_grace(begun + OPERATOR_GRACE);
-    assert!(health.requires_isr_removals(), "0 was down from the beginning");
-    assert!(
-        health.on_no_process(1, &led_by(1, &[1, 2]), begun)
-            && !health.on_no_process(1, &led_by(1, &[1, 2]), begun)
-    );
-    assert_eq!(health.peer_health(1, &key(0)), PeerHealth::Well);
-    let due = health.next_due().unwrap();
-    assert_eq!(due, begun + OPERATOR_GRACE);
-    health.expire_operator_grace(due);
-    assert_eq!((health.peer_health(1, &key(0)), health.next_due()), (PeerHealth::Dead, None));
-    // If the broker reconnects and then dies again, the operator gets a new grace period to react.
-    assert!(health.on_follower_connected(1, due));
-    health.on_no_process(1, &led_by(1, &[1, 2]), due);
-    assert_eq!(health.peer_health(1, &key(0)), PeerHealth::Well);
-}
-
-#[test]
-fn dead_broker_cannot_rejoin_an_isr_during_the_grace_period() {
-    let now = Instant::now();
-    let mut health = health(&[0, 1, 2], now);
-    let inside_and_outside = |health: &Health| {
-        ["1.00000002-0,2.00000003-0", "2.00000003-0"].map(|isr| {
-            let state = format!("replicas=1,2 leader=2 leaderEpoch=5 partitionEpoch=7 isr={isr} elr=");
-            health.health_for_isr(1, &key(0), &state.parse().unwrap())
-        })
-    };
-    health.on_no_process(1, &led_by(2, &[0, 1, 2]), now);
-    assert_eq!(inside_and_outside(&health), [PeerHealth::Well, PeerHealth::Dead]);
-    health.on_follower_connected(1, now);
-    assert_eq!(inside_and_outside(&health), [PeerHealth::Well; 2]);
-}
-
-#[test]
-fn dead_broker_removed_from_cluster_gets_no_grace_period() {
-    let now = Instant::now();
-    let mut health = health(&[1, 2], now);
-    health.on_no_process(1, &image(&[1, 2]), now);
-    health.on_image(&ClusterImage::default(), now);
-    health.expire_operator_grace(now + OPERATOR_GRACE);
-    assert_eq!(health.next_due(), None);
-    assert_eq!([1, 2].map(|id| health.peer_health(id, &key(0))), [PeerHealth::Dead; 2]);
-}
-
-#[test]
-fn leader_removes_dead_broker_soon_after_elections() {
-    let begun = Instant::now();
-    let mut health = health(&[0, 1, 2], begun);
-    health.on_no_process(1, &led_by(1, &[0, 1, 2]), begun);
-    health.on_image(&led_by(1, &[0, 1, 2]), begun);
-    assert_eq!(health.next_due(), Some(begun + OPERATOR_GRACE), "others are to be elected yet");
-    let elected = begun + POST_ELECTION_GRACE;
-    health.on_image(&led_by(2, &[0, 1, 2]), elected);
-    health.on_image(&led_by(2, &[0, 2]), elected + POST_ELECTION_GRACE / 2);
-    assert_eq!(health.next_due(), Some(elected + POST_ELECTION_GRACE));
-    health.expire_operator_grace(elected + POST_ELECTION_GRACE);
-    assert_eq!(health.peer_health(1, &key(0)), PeerHealth::Dead);
-}
-
-#[test]
-fn elections_that_were_seen_before_the_death_count() {
-    let begun = Instant::now();
-    let mut health = health(&[0, 1, 2], begun);
-    health.on_no_process(1, &led_by(2, &[0, 1, 2]), begun);
-    assert_eq!(health.next_due(), Some(begun + POST_ELECTION_GRACE));
-}
-
-#[test]
-fn many_leaders_wait_longer_unless_the_operator_has_written() {
-    for (leaders, grace_ms) in [(2, 50), (4, 250), (66, 1_000)] {
-        let mut image = led_by(2, &[0, 1, 2]).as_ref().clone();
-        let mut topic = image.topics.values().next().unwrap().as_ref().clone();
-        let state = |id| {
-            let isr = format!("1.00000002-0,{id}.00000003-0");
-            format!("replicas=1,{id} leader={id} leaderEpoch=5 partitionEpoch=7 isr={isr} elr=")
-        };
-        topic.partitions = (2..2 + leaders).map(|id| Some(state(id).parse().unwrap())).collect();
-        image.put_topic(Arc::new(topic));
-        let begun = Instant::now();
-        let mut health = health(&[0, 1, 2], begun);
-        health.on_no_process(1, &image, begun);
-        health.on_image(&image, begun + POST_ELECTION_GRACE / 2);
-        assert_eq!(health.next_due(), Some(begun + Duration::from_millis(grace_ms)));
-
-        health.on_follower_connected(1, begun);
-        health.on_no_process(1, &led_by(1, &[0, 1, 2]), begun);
-        health.on_image(&image, begun);
-        assert_eq!(health.next_due(), Some(begun + POST_ELECTION_GRACE));
-    }
-}
-
-#[test]
-fn grace_period_restarts_only_while_elections_make_progress() {
-    let (begun, all) = (Instant::now(), [0, 1, 2]);
-    let mut health = health(&all, begun);
-    health.on_no_process(1, &many_led_by(ELECTIONS_PER_GRACE + 1, 1, &all), begun);
-    assert_eq!(health.next_due(), Some(begun + OPERATOR_GRACE * 2));
-    let progress = begun + OPERATOR_GRACE * 3 / 2;
-    health.on_image(&many_led_by(5, 1, &all), progress);
-    health.on_image(&many_led_by(5, 1, &all), progress + OPERATOR_GRACE / 2);
-    assert_eq!(health.next_due(), Some(progress + OPERATOR_GRACE));
-}
-
-#[test]
-fn brokers_that_fail_together_are_removed_together_without_an_operator() {
-    let (begun, image) = (Instant::now(), led_by(1, &[0, 1, 2]));
-    let mut health = health(&[0, 1, 2], begun);
-    health.on_no_process(1, &image, begun);
-    health.on_no_process(2, &image, begun);
-    let after = |mut health: Health, time: Duration| {
-        health.expire_operator_grace(begun + time);
-        [1, 2].map(|id| health.peer_health(id, &key(0)))
-    };
-    assert_eq!(after(health.clone(), POST_ELECTION_GRACE), [PeerHealth::Well; 2], "1 needs a successor");
-    assert_eq!(after(health.clone(), OPERATOR_GRACE), [PeerHealth::Dead; 2]);
-    health.on_follower_connected(1, begun);
-    assert_eq!(after(health, POST_ELECTION_GRACE), [PeerHealth::Well, PeerHealth::Dead]);
+fn exited_broker_is_dead_at_once_until_it_reconnects() {
+    let mut health = health(&[0, 1, 2], Instant::now());
+    assert!(health.on_no_process(1) && !health.on_no_process(1));
+    assert_eq!((health.peer_health(1, &key(0)), health.requires_isr_removals()), (PeerHealth::Dead, true));
+    assert!(health.on_follower_connected(1));
+    assert_eq!((health.peer_health(1, &key(0)), health.requires_isr_removals()), (PeerHealth::Well, false));
 }

@@ -1,0 +1,227 @@
+//! Gets ISR changes stored: by the operator while it asks for them and makes progress, and otherwise directly.
+//!
+//! Leaders that write the same KafkaPartitions objects conflict with each other and with elections. Both routes
+//! carry the same compare-and-swap, so a change may safely take both (safety rule 1).
+
+use std::{collections::BTreeMap, io, pin::pin, sync::Arc, time::Duration};
+
+use milena_control::IsrChange;
+use milena_internal::{
+    MAX_FRAME,
+    isr_changes::{MAX_PER_FRAME, Proposal, Proposals, Report},
+};
+use milena_net::Connection;
+use milena_replicas::Partition;
+use milena_replication::{Change, Outcome, PeerHealth};
+use parking_lot::Mutex;
+use tokio::{
+    sync::{Notify, mpsc, watch},
+    time::{sleep, timeout},
+};
+use tracing::{debug, warn};
+
+use super::{Peers, frame::Frames};
+
+/// Time without a stored write after which a leader stops waiting for the operator.
+const STALL_TIMEOUT: Duration = Duration::from_secs(2);
+/// Replaces [`STALL_TIMEOUT`] while the API server is slow for this broker too, so that direct writes would only add load.
+const SLOW_STALL_TIMEOUT: Duration = Duration::from_secs(15);
+
+type PendingChange = (Arc<Partition>, Change);
+
+/// The queues of both routes. They need no limit, because a partition has only one pending change.
+#[derive(Default)]
+pub(super) struct IsrRoutes {
+    operator: Mutex<Option<mpsc::UnboundedSender<Vec<PendingChange>>>>,
+    direct: Mutex<Vec<PendingChange>>,
+    has_direct: Notify,
+}
+
+impl IsrRoutes {
+    /// Returns whether an operator is asking for changes.
+    pub(super) fn has_operator(&self) -> bool {
+        self.operator.lock().is_some()
+    }
+
+    /// Queues changes for the current route.
+    pub(super) fn submit(&self, changes: Vec<PendingChange>) {
+        match &*self.operator.lock() {
+            Some(operator) => operator.send(changes).unwrap_or_else(|unsent| self.submit_directly(unsent.0)),
+            None => self.submit_directly(changes),
+        }
+    }
+
+    fn submit_directly(&self, changes: Vec<PendingChange>) {
+        if !changes.is_empty() {
+            self.direct.lock().extend(changes);
+            self.has_direct.notify_one();
+        }
+    }
+}
+
+/// Writes the changes of the direct route, one batch at a time, until shutdown.
+pub(super) async fn write_directly(peers: Arc<Peers>, mut stop: watch::Receiver<bool>) {
+    let routes = &peers.replication.isr_routes;
+    loop {
+        tokio::select! {
+            biased;
+            _ = stop.wait_for(|stop| *stop) => return,
+            () = routes.has_direct.notified() => {}
+        }
+        let batch = std::mem::take(&mut *routes.direct.lock());
+        let changes = batch
+            .iter()
+            .map(|(partition, change)| IsrChange { key: partition.key(), change: change.clone() })
+            .collect();
+        let on_outcome = |index: usize, outcome| {
+            if let Some(change) = batch.get(index) {
+                complete(&peers, change, outcome);
+            }
+        };
+        peers.node.control.change_isr(changes, Box::new(on_outcome)).await;
+    }
+}
+
+/// The changes that wait for one connection from the operator. They take the direct route when it ends.
+struct Relay<'a> {
+    routes: &'a IsrRoutes,
+    queued: mpsc::UnboundedReceiver<Vec<PendingChange>>,
+    sent: BTreeMap<u64, PendingChange>,
+    last_id: u64,
+}
+
+impl Relay<'_> {
+    /// Records changes as sent, and returns their frame.
+    fn encode(&mut self, changes: &[PendingChange]) -> Vec<u8> {
+        let mut proposals = Proposals::default();
+        for pending @ (partition, Change { old, new }) in changes {
+            self.last_id += 1;
+            proposals.changes.push(Proposal::new(self.last_id, partition.key(), old.clone(), new.clone()));
+            self.sent.insert(self.last_id, pending.clone());
+        }
+        proposals.encode()
+    }
+}
+
+impl Drop for Relay<'_> {
+    fn drop(&mut self) {
+        self.queued.close();
+        // The lock also waits for a concurrent `submit`, whose changes would otherwise be lost.
+        self.routes.operator.lock().take_if(|operator| operator.is_closed());
+        let queued = std::iter::from_fn(|| self.queued.try_recv().ok()).flatten();
+        self.routes.submit_directly(std::mem::take(&mut self.sent).into_values().chain(queued).collect());
+    }
+}
+
+/// Hands ISR changes to the operator that has asked for them, until it stalls or asks on another connection.
+///
+/// # Errors
+/// Fails if the connection closes or a report is malformed.
+pub async fn relay_isr_changes(peers: &Peers, connection: Connection, mut frames: Frames) -> io::Result<()> {
+    let (routes, (sender, queued)) = (&peers.replication.isr_routes, mpsc::unbounded_channel());
+    let mut relay = Relay { routes, queued, sent: BTreeMap::new(), last_id: 0 };
+    *routes.operator.lock() = Some(sender);
+    debug!(me = peers.node.id, "the operator asks for ISR changes");
+    frames.raise_limit(MAX_FRAME);
+    let mut stall = pin!(wait_for_stall(peers));
+    loop {
+        tokio::select! {
+            biased;
+            frame = frames.next(&connection) => {
+                let report = Report::decode(&frame?).map_err(io::Error::other)?;
+                for (id, is_stored) in report.outcomes {
+                    if let Some(change) = relay.sent.remove(&id) {
+                        complete(peers, &change, if is_stored { Outcome::Succeeded } else { Outcome::Conflict });
+                    }
+                }
+                if report.progress || relay.sent.is_empty() {
+                    stall.set(wait_for_stall(peers));
+                }
+            }
+            () = &mut stall, if !relay.sent.is_empty() => return Ok(()),
+            changes = relay.queued.recv() => {
+                let Some(changes) = changes else { return Ok(()) };
+                let bytes: Vec<u8> = changes.chunks(MAX_PER_FRAME).flat_map(|some| relay.encode(some)).collect();
+                let mut slices = [io::IoSlice::new(&bytes)];
+                tokio::select! {
+                    written = connection.write_all(&mut slices) => written?,
+                    () = &mut stall => return Ok(()),
+                }
+            }
+        }
+    }
+}
+
+/// Waits as long as the operator may take for its next write. The time counts from the first poll.
+async fn wait_for_stall(peers: &Peers) {
+    let responsive = async {
+        // An earlier response may predate the slowdown that delays the operator.
+        sleep(STALL_TIMEOUT / 2).await;
+        peers.node.control.wait_until_responsive().await;
+    };
+    let _ = tokio::join!(sleep(STALL_TIMEOUT), timeout(SLOW_STALL_TIMEOUT, responsive));
+    warn!(me = peers.node.id, "the operator makes no progress; writing ISR changes directly");
+}
+
+/// Passes the outcome of a change to its partition and to the metrics.
+fn complete(peers: &Peers, (partition, change): &PendingChange, outcome: Outcome) {
+    debug!(partition = %partition.name(), ?outcome, "ISR change completed");
+    peers.node.metrics.count_isr_change(change, outcome);
+    partition.answered(change, outcome);
+    if outcome != Outcome::Succeeded {
+        return;
+    }
+    let (Change { old, new }, replication) = (change, &peers.replication);
+    let mut removed =
+        new.replicas.iter().filter(|id| old.in_isr(**id).is_some() && new.in_isr(**id).is_none());
+    // A broker that restarts closes its sessions, whereas a slow one keeps them.
+    if removed.any(|id| {
+        replication.has_session(*id) && replication.follower_health(*id, partition) != PeerHealth::Dead
+    }) {
+        peers.node.metrics.isr_lag_shrinks.inc();
+    }
+    // A follower may have died meanwhile, or a reassignment may now be complete.
+    replication.check_isr(partition);
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::poll;
+    use milena_net::testing::pair;
+    use milena_replicas::testing::leads;
+    use tokio::{task::yield_now, time};
+
+    use super::*;
+    use crate::testing::peers;
+
+    /// The test never idles while time is paused, so only `advance` moves the clock.
+    #[tokio::test]
+    async fn leader_waits_for_the_operator_only_while_it_stores_writes() {
+        let folder = tempfile::tempdir().unwrap();
+        let (peers, (operator, broker)) = (peers(folder.path()), pair().await);
+        let (routes, partition) = (&peers.replication.isr_routes, Arc::new(leads(4)));
+        let state = partition.state().as_ref().clone();
+        let change = (partition.clone(), Change { old: state.clone(), new: state });
+        operator.writable().await.unwrap();
+        time::pause();
+        let mut relay = pin!(relay_isr_changes(&peers, broker, Frames::new(0)));
+        assert!(poll!(&mut relay).is_pending());
+        time::advance(10 * STALL_TIMEOUT).await;
+        routes.submit(vec![change; 8]);
+        assert!(poll!(&mut relay).is_pending(), "idle time does not count");
+        for id in 1..=5 {
+            time::advance(STALL_TIMEOUT * 3 / 4).await;
+            let mut report = Report::default();
+            (report.progress, report.outcomes) = (id < 5, vec![(id, true)]);
+            operator.try_write(&report.encode()).unwrap();
+            while peers.node.metrics.isr_expands.get() < id {
+                assert!(poll!(&mut relay).is_pending());
+                yield_now().await;
+            }
+        }
+        assert!(routes.direct.lock().is_empty());
+        time::advance(STALL_TIMEOUT / 2).await;
+        assert!(poll!(&mut relay).is_ready(), "the last report had no progress");
+        assert_eq!((routes.has_operator(), routes.direct.lock().len()), (false, 3));
+    }
+}

@@ -1,0 +1,115 @@
+//! The ISR changes that leaders have handed to the operator (safety rule 1).
+//!
+//! A proposal stays queued until the stored state decides its outcome or its connection closes. A failed write is
+//! therefore retried, and a lost response needs no special case.
+
+use std::collections::BTreeMap;
+
+use milena_controller::Controller;
+use milena_crds::partition::PartitionState;
+use milena_crds::partitions::{KafkaPartitionsSpec, MAX_PARTITIONS_PER_OBJECT};
+use milena_internal::isr_changes::Proposal;
+use tokio::sync::mpsc::UnboundedSender;
+
+/// Maximum number of objects that one reconcile writes for proposals, because the next election waits for them.
+const MAX_OBJECTS: usize = 32;
+/// Maximum number of queued proposals per object. Leaders have only one pending change per partition.
+const MAX_QUEUED: usize = 4 * MAX_PARTITIONS_PER_OBJECT;
+
+/// Takes the IDs of one connection's proposals, each with whether it was stored.
+type Outcomes = UnboundedSender<(u64, bool)>;
+
+/// The queued proposals of one cluster.
+#[derive(Default)]
+pub struct IsrProposals {
+    by_chunk: BTreeMap<u32, Vec<Queued>>,
+    /// The object with which the next reconcile starts, so that every object gets its turn.
+    next_chunk: u32,
+}
+
+impl IsrProposals {
+    /// Queues a proposal, or refuses it if its partition is unknown.
+    pub fn add(&mut self, controller: &Controller, proposal: Proposal, outcomes: &Outcomes) {
+        match controller.chunk_of(proposal.key).map(|chunk| self.by_chunk.entry(chunk).or_default()) {
+            Some(queue) if queue.len() < MAX_QUEUED => queue.push(Queued::new(&proposal, outcomes.clone())),
+            _ => drop(outcomes.send((proposal.id, false))),
+        }
+    }
+
+    /// Responds to the proposals that the stored state of an object decides.
+    pub fn resolve(&mut self, chunk: u32, stored: &KafkaPartitionsSpec) {
+        if let Some(queue) = self.by_chunk.get_mut(&chunk) {
+            queue.retain(|proposal| !proposal.resolve(Some(stored)));
+        }
+    }
+
+    /// Responds to all decided proposals, and returns the next objects to write for the others.
+    pub fn next_chunks(&mut self, controller: &Controller) -> Vec<u32> {
+        let mut chunks = Vec::new();
+        self.by_chunk.retain(|chunk, queue| {
+            let stored = controller.chunk(*chunk);
+            queue.retain(|proposal| !proposal.resolve(stored));
+            if stored.is_some_and(|stored| queue.iter().any(|proposal| proposal.applies_to(stored))) {
+                chunks.push(*chunk);
+            }
+            !queue.is_empty()
+        });
+        chunks.sort_by_key(|chunk| *chunk < self.next_chunk);
+        self.next_chunk = chunks.get(MAX_OBJECTS).copied().unwrap_or_default();
+        chunks.truncate(MAX_OBJECTS);
+        chunks
+    }
+
+    /// Adds the proposals to an object that is about to be written. The controller's own changes win.
+    pub fn apply(&self, chunk: u32, spec: &mut KafkaPartitionsSpec) {
+        for proposal in self.by_chunk.get(&chunk).into_iter().flatten() {
+            if proposal.applies_to(spec) {
+                spec.partitions.insert(proposal.key.clone(), proposal.new.clone());
+            }
+        }
+    }
+}
+
+/// A proposal in the stored text form, because every reconcile compares it.
+struct Queued {
+    id: u64,
+    key: String,
+    old: String,
+    new: String,
+    old_epoch: i32,
+    outcomes: Outcomes,
+}
+
+impl Queued {
+    fn new(Proposal { id, key, old, new, .. }: &Proposal, outcomes: Outcomes) -> Self {
+        let (key, old_epoch) = (key.to_string(), old.partition_epoch);
+        Self { id: *id, key, old: old.to_string(), new: new.to_string(), old_epoch, outcomes }
+    }
+
+    /// Returns the partition's state, unless it is missing or held (safety rule 13).
+    fn state_in<'a>(&self, spec: &'a KafkaPartitionsSpec) -> Option<&'a String> {
+        spec.partitions.get(&self.key).filter(|_| !spec.held.contains_key(&self.key))
+    }
+
+    fn applies_to(&self, spec: &KafkaPartitionsSpec) -> bool {
+        !self.outcomes.is_closed() && self.state_in(spec) == Some(&self.old)
+    }
+
+    /// Responds if the stored state decides the outcome. Returns whether the proposal is finished.
+    fn resolve(&self, stored: Option<&KafkaPartitionsSpec>) -> bool {
+        let is_older = |state: PartitionState| state.partition_epoch < self.old_epoch;
+        let is_stored = match stored.and_then(|stored| self.state_in(stored)) {
+            Some(text) if *text == self.new => true,
+            // An older state means that the watch lags. A refusal would keep the leader from ever writing directly.
+            Some(text) if *text == self.old || text.parse().is_ok_and(is_older) => {
+                return self.outcomes.is_closed();
+            }
+            _ => false,
+        };
+        let _ = self.outcomes.send((self.id, is_stored));
+        true
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -139,9 +139,10 @@ impl Schemas {
 
     async fn serve(&self, question: &SchemaRequest, requester: Option<&Requester>) -> Result<Reply, Error> {
         let (request, deadline) = (parse(question)?, Instant::now() + REQUEST_TIMEOUT);
+        let mut progress = Progress::default();
         loop {
             let is_last = Instant::now() >= deadline;
-            let error = match self.attempt(question, &request, requester, is_last).await {
+            let error = match self.attempt(question, &request, requester, is_last, &mut progress).await {
                 Ok(reply) => return Ok(reply),
                 Err(error) => error,
             };
@@ -162,10 +163,11 @@ impl Schemas {
         request: &Request,
         requester: Option<&Requester>,
         is_last: bool,
+        progress: &mut Progress,
     ) -> Result<Reply, Error> {
         let is_long = question.body.len() > LONG_BODY;
-        let decide = async |snapshot: &SchemaSnapshot| {
-            authorization::decide(&self.node, requester, request, &|permissions, progress| {
+        let decide = async |snapshot: &SchemaSnapshot, progress: &mut Progress| {
+            authorization::decide(&self.node, requester, request, progress, &|permissions, progress| {
                 aside(is_long, || watched(|| evaluate(snapshot, request, permissions, progress)))
             })
             .await
@@ -180,12 +182,12 @@ impl Schemas {
                 let Some(old) = self.node.schemas.snapshot.load_full().filter(|_| may_be_old) else {
                     return Err(error);
                 };
-                let outcome = decide(&old).await;
+                let outcome = decide(&old, progress).await;
                 let is_read_only = outcome.reply.status == 200 && outcome.records.is_empty();
                 return if is_read_only { Ok(outcome.reply) } else { Err(error) };
             }
         };
-        let outcome = decide(&snapshot).await;
+        let outcome = decide(&snapshot, progress).await;
         if outcome.records.is_empty() {
             return Ok(outcome.reply);
         }
@@ -198,7 +200,7 @@ impl Schemas {
             MemoryError::Busy { .. } => Error::new(Error::STORE, error),
             MemoryError::TooLarge { .. } => Error::new(Error::MEMORY_LIMIT, error),
         })?;
-        let reply = Box::pin(self.write(question, request, &snapshot, outcome)).await?;
+        let reply = Box::pin(self.write(question, request, &snapshot, outcome, progress)).await?;
         if let Some(requester) = requester.filter(|_| reply.status < 300) {
             authorization::audit_change(&self.node, requester, request.method, &question.target);
         }

@@ -22,10 +22,11 @@ pub async fn decide(
     node: &Node,
     requester: Option<&Requester>,
     request: &Request,
+    progress: &mut Progress,
     response: &(dyn Fn(Rights<'_>, &mut Progress) -> Option<Outcome> + Sync),
 ) -> Outcome {
     let permissions = requester.map(|requester| requester.rights(&node.authorizer)).unwrap_or_default();
-    let (mut round, mut progress) = (0, Progress::default());
+    let mut round = 0;
     loop {
         let (outcome, mut denied) = {
             let _turn = lock_for_parsing(request).await;
@@ -37,7 +38,7 @@ pub async fn decide(
                 denied.borrow_mut().extend((!is_allowed).then(|| (operation, kind, name.to_owned())));
                 is_allowed
             };
-            (response(&is_allowed, &mut progress), denied.into_inner())
+            (response(&is_allowed, progress), denied.into_inner())
         };
         let Some(outcome) = outcome else {
             yield_now().await;

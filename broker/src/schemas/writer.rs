@@ -30,6 +30,7 @@ impl Schemas {
         request: &Request,
         snapshot: &SchemaSnapshot,
         outcome: Outcome,
+        progress: &mut Progress,
     ) -> Result<Reply, Error> {
         topics::ensure(&self.node, TOPIC).await.map_err(|refusal| unavailable(refusal.message))?;
         let source = Source::find(&self.node)?.ok_or_else(|| unavailable("it was deleted"))?;
@@ -41,7 +42,7 @@ impl Schemas {
             return Err(Error::new(Error::NOT_PERMITTED, message));
         }
         if source.replica.is_some() {
-            return self.write_in_turns(request, Some((snapshot, outcome))).await;
+            return self.write_in_turns(request, Some((snapshot, outcome)), progress).await;
         }
         let frame = Bytes::from(question.encode()).slice(4..);
         let frame =
@@ -66,20 +67,25 @@ impl Schemas {
 
     /// Evaluates a write request and commits its records, as the leader of `_schemas`.
     pub(super) async fn write_here(&self, request: &Request) -> Result<Reply, Error> {
-        self.write_in_turns(request, None).await
+        self.write_in_turns(request, None, &mut Progress::default()).await
     }
 
     async fn write_in_turns(
         &self,
         request: &Request,
         mut decided: Option<(&SchemaSnapshot, Outcome)>,
+        progress: &mut Progress,
     ) -> Result<Reply, Error> {
-        let mut progress = Progress::default();
+        let turn = timeout(COMMIT_TIMEOUT, self.writing.lock()).await;
+        let mut turn = turn.map_err(|_| unavailable("timed out waiting for other writes to finish"))?;
         loop {
-            match self.write_under_lock(request, decided.take(), &mut progress).await? {
-                Some(reply) => return Ok(reply),
-                None => yield_now().await,
+            if let Some(reply) = self.write_under_lock(request, decided.take(), progress).await? {
+                return Ok(reply);
             }
+            drop(turn);
+            yield_now().await;
+            // A timeout would discard the earlier turns. The lock is fair, so the wait ends.
+            turn = self.writing.lock().await;
         }
     }
 
@@ -90,8 +96,6 @@ impl Schemas {
         decided: Option<(&SchemaSnapshot, Outcome)>,
         progress: &mut Progress,
     ) -> Result<Option<Reply>, Error> {
-        let turn = timeout(COMMIT_TIMEOUT, self.writing.lock()).await;
-        let _turn = turn.map_err(|_| unavailable("timed out waiting for other writes to finish"))?;
         let now = self.catch_up().await?;
         let source = Source::find(&self.node)?.filter(|source| source.topic.id == now.topic);
         let replica =

@@ -14,7 +14,7 @@ from test_schemas import Registry, avro
 
 pytestmark = [pytest.mark.own_broker, pytest.mark.long]
 
-ENDLESS = "(?:(?:(?=a)(?=.)){99999}(?=a)){99999999}"
+SLOW = "(?:(?=a)(?=.)){499999}"
 
 
 def json_schema(**keywords):
@@ -24,11 +24,11 @@ def json_schema(**keywords):
 def test_check_against_many_versions_takes_turns(start_broker):
     registry = Registry()
     broker = start_broker(arguments=registry.arguments)
-    properties = {f"a{number}": {} for number in range(40)}
+    properties = {"a": {}}
     for version in range(300):
         registry.register("slow", json_schema(title=str(version), properties=properties, additionalProperties=False))
     registry.must("PUT", "/config/slow", {"compatibility": "BACKWARD_TRANSITIVE"})
-    body = json.dumps(json_schema(patternProperties={ENDLESS: {}, "^a": {}}))
+    body = json.dumps(json_schema(patternProperties={SLOW: {}}))
     head = f"POST /subjects/slow/versions HTTP/1.1\r\nHost: localhost\r\nContent-Length: {len(body)}\r\n\r\n"
     with socket.create_connection(("127.0.0.1", registry.port)) as slow:
         slow.sendall((head + body).encode())
@@ -44,7 +44,7 @@ def test_shutdown_cancels_the_validation_of_many_records(start_broker):
     registry, api = Registry(), Api(wait.free_ports())
     broker = start_broker(arguments=[*registry.arguments, "--rest-listen", f"127.0.0.1:{api.port}"])
     milena("topics", "create", "events", "-b", broker.bootstrap)
-    value = {"type": "JSONSCHEMA", "schema": json.dumps({"pattern": ENDLESS}), "data": "a" * 1000}
+    value = {"type": "JSONSCHEMA", "schema": json.dumps({"pattern": SLOW}), "data": "a" * 1000}
     batch = json.dumps({"entries": [{"id": str(number), "value": value} for number in range(5000)]})
     with contextlib.closing(api.connect()) as slow:
         slow.request("POST", "/v3/clusters/any/topics/events/records:batch", batch)

@@ -18,7 +18,7 @@ use std::sync::OnceLock;
 
 pub use compare::compare;
 
-use self::pattern::{Matcher, Purpose};
+use self::pattern::{Allowance, Matcher};
 use crate::Error;
 use crate::json::{self, Json, Members};
 use crate::limits::Budget;
@@ -118,16 +118,21 @@ impl Pattern {
 
     /// Returns whether the pattern matches anywhere in `text`. Returns `None` if the pattern's syntax is not
     /// supported or the backtracking limit is exceeded.
-    fn is_found_in(&self, text: &str, budget: &mut Budget) -> Result<Option<bool>, Error> {
+    fn is_found_in(
+        &self,
+        text: &str,
+        budget: &mut Budget,
+        allowance: &mut Allowance,
+    ) -> Result<Option<bool>, Error> {
         budget.spend(1)?;
         let compiled = match self.compiled.get() {
             Some(compiled) => compiled,
             None => {
-                let compiled = Matcher::compile(&self.text, Purpose::Comparison, budget)?;
+                let compiled = Matcher::compile(&self.text, budget)?;
                 self.compiled.get_or_init(|| compiled.map(Box::new))
             }
         };
-        compiled.as_ref().map_or(Ok(None), |matcher| matcher.is_found_in(text, budget))
+        compiled.as_ref().map_or(Ok(None), |matcher| matcher.is_found_in(text, allowance))
     }
 }
 

@@ -34,10 +34,6 @@ impl Budget {
         self.spend(1)
     }
 
-    pub fn left(&self) -> usize {
-        self.0
-    }
-
     pub fn is_spent(&self) -> bool {
         self.0 == 0
     }

@@ -8,11 +8,12 @@ use std::collections::{BTreeSet, HashMap};
 use std::rc::Rc;
 use std::sync::Arc;
 
+use jsonschema::{Draft, PatternOptions, ValidationOptions};
 use serde_json::{Map, Value, json};
 
 use super::Schema;
 use super::load::{Dialect, TYPES};
-use super::pattern::{Matcher, Purpose};
+use super::pattern::{DryRun, MAX_BACKTRACKS, MAX_PATTERN_BYTES};
 use super::resolve::{Index, ScopedSchema};
 use crate::json::Json;
 use crate::limits::{Budget, check_depth};
@@ -22,20 +23,23 @@ use crate::{Error, check_memory};
 pub const BUNDLE_URI: &str = "urn:milena:bundle";
 /// A custom JSON Schema keyword that is added to every subschema to bound the cost of validation. Each time
 /// the validator reaches the keyword, the limits on nesting depth and total work are checked. The keyword's
-/// value is the estimated work of validating against the subschema.
+/// value lists the subschema's estimated work, its `pattern`, and the patterns of its `patternProperties`.
 pub const GUARD_KEYWORD: &str = "x-guard";
-/// Accompanies [`GUARD_KEYWORD`], and lists the patterns of the subschema's `patternProperties`.
-pub const NAMES_KEYWORD: &str = "x-names";
-/// Replaces the keyword `pattern`, whose work `jsonschema` does not bound.
-pub const PATTERN_KEYWORD: &str = "x-pattern";
 /// Estimated peak memory for compiling one subschema, in bytes.
 const BYTES_PER_SUBSCHEMA: usize = 8 << 10;
 /// Keywords whose subschemas apply to the same value as their parent.
 const IN_PLACE: &[&str] =
     &["$ref", "allOf", "anyOf", "oneOf", "not", "if", "then", "else", "dependencies", "dependentSchemas"];
 
-/// The compiled patterns of a schema. An unsupported pattern maps to `None`.
-pub type Patterns = HashMap<(Purpose, String), Option<Arc<Matcher>>>;
+/// Returns `jsonschema` options that never fetch a document and that limit each pattern.
+pub fn options<'a>() -> ValidationOptions<'a> {
+    let patterns =
+        PatternOptions::fancy_regex().backtrack_limit(MAX_BACKTRACKS).size_limit(MAX_PATTERN_BYTES);
+    jsonschema::options().offline().with_draft(Draft::Draft202012).with_pattern_options(patterns)
+}
+
+/// The patterns of a schema. An unsupported pattern maps to `None`.
+type Patterns = HashMap<String, Option<Arc<DryRun>>>;
 
 pub fn build(schema: &Schema) -> Result<(Value, Patterns), Error> {
     let (dialect, mut budget) = (Dialect::of(&schema.json), Budget::new());
@@ -56,11 +60,11 @@ pub fn build(schema: &Schema) -> Result<(Value, Patterns), Error> {
             Json::Bool(allows) => (*allows).into(),
             _ => bundler.convert(json, &outer)?.into(),
         };
-        let mut guard = Map::from_iter([(GUARD_KEYWORD.to_owned(), estimate_cost(json).into())]);
-        if let Some(Value::Object(patterns)) = body.get("patternProperties") {
-            guard.insert(NAMES_KEYWORD.to_owned(), patterns.keys().cloned().collect());
-        }
-        definitions.insert(definitions.len().to_string(), json!({"if": guard, "then": body}));
+        let names = body.get("patternProperties").and_then(Value::as_object);
+        let names: Vec<_> = names.into_iter().flat_map(Map::keys).collect();
+        let guard = json!([estimate_cost(json), body.get("pattern"), names]);
+        definitions
+            .insert(definitions.len().to_string(), json!({"if": {GUARD_KEYWORD: guard}, "then": body}));
     }
     let mut heights = HashMap::new();
     for id in 0..definitions.len() {
@@ -126,11 +130,6 @@ impl<'a> Bundler<'a> {
                 return Ok(out);
             }
         }
-        if let Some(pattern) = json.get_str("pattern")
-            && self.compile_pattern(pattern, Purpose::Values)?
-        {
-            out.insert(PATTERN_KEYWORD.to_owned(), pattern.into());
-        }
         let is_tuple = matches!(json.get("items"), Some(Json::Array(_)));
         for (keyword, value) in json.members().iter().filter(|(keyword, _)| dialect.has_keyword(keyword)) {
             // Translate the keywords for tuples and exclusive bounds from earlier drafts to their names in
@@ -187,12 +186,13 @@ impl<'a> Bundler<'a> {
                 for (name, inner) in value.members() {
                     if let Json::Array(names) = inner {
                         members.insert(name.clone(), distinct_names(names));
-                    } else if keyword != "patternProperties" || self.compile_pattern(name, Purpose::Names)? {
+                    } else if keyword != "patternProperties" || self.is_supported(name)? {
                         members.insert(name.clone(), self.link(keyword, inner, base));
                     }
                 }
                 members.into()
             }
+            ("pattern", Json::String(pattern)) if self.is_supported(pattern)? => pattern.as_str().into(),
             ("required" | "type", Json::Array(names)) => distinct_names(names),
             // The registry accepts any number, but the arithmetic in `jsonschema` overflows unless the
             // divisor is positive.
@@ -211,15 +211,15 @@ impl<'a> Bundler<'a> {
         }))
     }
 
-    /// Compiles `pattern`, and returns whether it is supported. Other patterns, such as those with Java-only
-    /// syntax, are not validated.
-    fn compile_pattern(&mut self, pattern: &str, purpose: Purpose) -> Result<bool, Error> {
-        let key = (purpose, pattern.to_owned());
-        if let Some(known) = self.patterns.get(&key) {
+    /// Returns whether `jsonschema` compiles `pattern`. Other patterns, such as those with Java-only syntax,
+    /// are not validated.
+    fn is_supported(&mut self, pattern: &'a str) -> Result<bool, Error> {
+        if let Some(known) = self.patterns.get(pattern) {
             return Ok(known.is_some());
         }
-        let compiled = Matcher::compile(pattern, purpose, &mut self.budget)?;
-        Ok(self.patterns.entry(key).or_insert(compiled.map(Arc::new)).is_some())
+        let dry_run = DryRun::compile(pattern, &mut self.budget)?;
+        let dry_run = dry_run.filter(|_| options().build(&json!({"pattern": pattern})).is_ok());
+        Ok(self.patterns.entry(pattern.to_owned()).or_insert(dry_run.map(Arc::new)).is_some())
     }
 
     /// Returns the length of the longest chain of subschemas, linked by keywords such as `$ref` and `allOf`,

@@ -4,6 +4,7 @@
 use std::collections::HashMap;
 use std::mem::discriminant;
 
+use super::pattern::Allowance;
 use super::rules::{self, ContentRules};
 use super::{Additional, Combination, Id, Kind, Schema, Typed};
 use crate::Error;
@@ -13,8 +14,13 @@ use crate::json::Json;
 use crate::limits::Budget;
 
 pub fn compare(reader: &Schema, writer: &Schema, lenient: bool) -> Result<Findings, Error> {
-    let mut comparison =
-        Comparison { lenient, known: HashMap::new(), has_assumed: false, budget: Budget::new() };
+    let mut comparison = Comparison {
+        lenient,
+        known: HashMap::new(),
+        has_assumed: false,
+        budget: Budget::new(),
+        allowance: Allowance::new(),
+    };
     let (reader, writer) =
         (NodeRef { schema: reader, id: reader.root }, NodeRef { schema: writer, id: writer.root });
     // A `$ref` cycle leads back to a pair of schemas whose comparison is still in progress. That pair is
@@ -73,6 +79,7 @@ struct Comparison {
     known: HashMap<(*const Schema, Id, Id), Option<Findings>>,
     has_assumed: bool,
     budget: Budget,
+    allowance: Allowance,
 }
 
 impl Comparison {
@@ -235,7 +242,7 @@ impl Comparison {
         property: &str,
     ) -> Result<ContentModel<'a>, Error> {
         for (pattern, id) in &typed.pattern_properties {
-            if pattern.is_found_in(property, &mut self.budget)? == Some(true) {
+            if pattern.is_found_in(property, &mut self.budget, &mut self.allowance)? == Some(true) {
                 return Ok(ContentModel::Partial(at.to(*id)));
             }
         }

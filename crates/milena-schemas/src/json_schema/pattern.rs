@@ -1,186 +1,189 @@
-//! Compiles and matches regular expressions within a work [`Budget`].
+//! Bounds the work of regular expressions.
 //!
-//! `fancy-regex` cannot be interrupted, and its backtracking limit does not count repetitions or the text that
-//! a look-around reads. So it runs only after its worst case has been charged, which is known in advance for
-//! patterns that it matches in linear time. All other patterns run as a [`Program`], which counts its work.
+//! `fancy-regex` cannot be interrupted, and its backtracking limit counts neither repetitions nor the text that a
+//! look-around reads. So a search starts only with a backtracking limit at which its worst case is at most
+//! [`MAX_WORK`], and only while the [`Allowance`] for all searches lasts.
 
-mod backtrack;
-mod cost;
-mod program;
-#[cfg(test)]
-mod tests;
+#![allow(clippy::cast_precision_loss, reason = "amounts of work are estimates")]
 
-use fancy_regex::{Expr, Regex, RegexBuilder};
-use jsonschema::{Draft, PatternOptions, ValidationOptions, Validator};
-use serde_json::json;
+mod compilation;
+mod worst_case;
 
-use self::program::Program;
+use std::time::Instant;
+
+use fancy_regex::{Expr, Regex, RegexBuilder, RegexInput};
+use jsonschema_regex::{Search, analyze_pattern, search_form, to_rust_regex};
+
+use self::worst_case::{Model, WorstCase};
 use crate::Error;
 use crate::limits::{Budget, shorten};
 
 /// Maximum size of one compiled automaton, in bytes.
 pub const MAX_PATTERN_BYTES: usize = 1 << 20;
-/// Number of bytes of a compiled automaton that are charged as one step.
+/// Maximum number of times that one search backtracks.
+pub const MAX_BACKTRACKS: usize = 20_000;
+/// Number of bytes of a compiled automaton that are charged as one step of the [`Budget`].
 const PATTERN_BYTES_PER_STEP: usize = 32;
-/// Number of times that automata may visit a state for one step. They rarely come near their worst case.
-const VISITS_PER_STEP: usize = 128;
-/// Number of states up to which the worst case is so cheap that counting the actual work is not worthwhile.
-const FEW_STATES: usize = 32;
-/// Maximum number of times that `fancy-regex` backtracks in one match.
-const MAX_BACKTRACKS: usize = 20_000;
-/// Maximum number of steps in one backtracking match: a fixed part, and a part per byte of text.
-const MATCH_STEPS: usize = 20_000;
-const MATCH_STEPS_PER_BYTE: usize = 256;
+/// Maximum work of one search, and the size of an [`Allowance`]. The unit is one visit to a state of an automaton.
+const MAX_WORK: f64 = 5e8;
+/// Approximate speed of an optimized build.
+const WORK_PER_SECOND: f64 = 2.5e8;
+/// Length in bytes up to which all texts share one worst case, which is computed in advance.
+const SHORT_TEXT: usize = 64;
 
-/// Returns `jsonschema` options that never fetch a document and that limit each automaton to `pattern_bytes`.
-pub fn options<'a>(pattern_bytes: usize) -> ValidationOptions<'a> {
-    let patterns = PatternOptions::fancy_regex().backtrack_limit(MAX_BACKTRACKS).size_limit(pattern_bytes);
-    jsonschema::options().offline().with_draft(Draft::Draft202012).with_pattern_options(patterns)
-}
+/// The work that the searches for one record or one comparison may still do.
+#[derive(Clone, Copy)]
+pub struct Allowance(f64);
 
-/// What a pattern is compiled for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Purpose {
-    /// A compatibility check.
-    Comparison,
-    /// The keyword `pattern` in validation, which follows ECMA-262.
-    Values,
-    /// The keyword `patternProperties` in validation. `jsonschema` has to match these patterns itself, because
-    /// other keywords depend on the result.
-    Names,
+impl Allowance {
+    pub fn new() -> Self {
+        Self(MAX_WORK)
+    }
+
+    /// Runs `search`, unless the allowance is spent. Ordinary searches stay far below their worst case, so the
+    /// elapsed time is charged. The worst case caps that charge, because the thread may have been descheduled.
+    fn run<T>(&mut self, worst_case: f64, search: impl FnOnce() -> T) -> Option<T> {
+        let start = Instant::now();
+        let result = (self.0 > 0.0).then(search);
+        self.0 -= worst_case.min(start.elapsed().as_secs_f64() * WORK_PER_SECOND);
+        result
+    }
 }
 
 /// A compiled regular expression.
 #[derive(Debug)]
 pub struct Matcher {
-    source: String,
-    /// Pairs of a text length and the number of states that can be active in texts up to that length.
-    states: [(usize, usize); 5],
-    program: Program,
-    /// `None` if the pattern needs backtracking.
-    automata: Option<Automata>,
+    /// The pattern as the schema spells it, shortened for error messages.
+    name: String,
+    regex: Regex,
+    model: Model,
+    short_text: WorstCase,
 }
 
 impl Matcher {
     /// Compiles a pattern. Returns `None` if it is oversized, or its syntax is not supported.
-    pub fn compile(source: &str, purpose: Purpose, budget: &mut Budget) -> Result<Option<Self>, Error> {
-        budget.spend(5000 + source.len() * 8)?;
-        let translated = if purpose == Purpose::Comparison {
-            source.into()
-        } else {
-            budget.spend(cost::translation_steps(source))?;
-            let Ok(translated) = jsonschema_regex::to_rust_regex(source) else { return Ok(None) };
-            budget.spend(translated.len())?;
-            translated
-        };
-        let Ok(tree) = Expr::parse_tree(&translated).map(|tree| tree.expr) else { return Ok(None) };
-        cost::charge_compilation(&tree, budget)?;
-        let Some(program) = Program::compile(&tree) else { return Ok(None) };
-        let (is_linear, mut automata) = (cost::is_linear(&tree), None);
-        if is_linear || purpose == Purpose::Names {
-            let count = cost::count_automata(&tree);
-            let Some(built) = Automata::build(source, purpose, count, budget)? else { return Ok(None) };
-            automata = is_linear.then_some(built);
-        }
-        let states =
-            [16, 64, 256, 4096, usize::MAX].map(|length| (length, cost::measure(&tree, length).states));
-        Ok(Some(Self { source: source.to_owned(), states, program, automata }))
+    pub fn compile(source: &str, budget: &mut Budget) -> Result<Option<Self>, Error> {
+        compilation::charge_parsing(source, budget)?;
+        let Ok(tree) = Expr::parse_tree(source) else { return Ok(None) };
+        Self::build(source, source, compilation::charge_expansion(&tree.expr, budget)?, budget)
     }
 
-    pub fn source(&self) -> &str {
-        &self.source
-    }
-
-    /// Returns whether the pattern matches anywhere in `text`, or `None` if it backtracks too much.
-    pub fn is_found_in(&self, text: &str, budget: &mut Budget) -> Result<Option<bool>, Error> {
-        let Some(automata) = &self.automata else { return self.backtrack(text, 1, budget) };
-        let (states, worst_case) = self.estimate(text);
-        // The worst case of a pattern such as `^.{1,65535}$` would rule out ordinary long values.
-        if states > FEW_STATES
-            && let Some((found, steps)) =
-                backtrack::search(&self.program, text, worst_case.min(budget.left()))
-        {
-            return budget.spend(steps).map(|()| Some(found));
-        }
-        budget.spend(worst_case).map(|()| Some(automata.is_match(text)))
-    }
-
-    /// Charges the work that `jsonschema` is about to do to match a property name.
-    pub fn charge_name(&self, name: &str, budget: &mut Budget) -> Result<(), Error> {
-        let (states, worst_case) = self.estimate(name);
-        budget.spend(worst_case)?;
-        if self.automata.is_none() {
-            // The library backtracks in the same order, but may run an automaton for each instruction.
-            self.backtrack(name, 1 + states / FEW_STATES, budget)?.ok_or_else(|| self.too_complex())?;
-        }
-        Ok(())
-    }
-
-    /// Returns the error for a match that backtracks too much.
-    pub fn too_complex(&self) -> Error {
-        Error(format!(
-            "the pattern {} is too complex to match against this value",
-            shorten(&self.source, 100)
-        ))
-    }
-
-    /// Returns the number of states that can be active, and the steps for visiting all of them at each byte.
-    fn estimate(&self, text: &str) -> (usize, usize) {
-        let states = self
-            .states
-            .iter()
-            .find(|(length, _)| text.len() <= *length)
-            .map_or(usize::MAX, |(_, states)| *states);
-        (states, states.saturating_mul(text.len() + 1) / VISITS_PER_STEP)
-    }
-
-    /// Runs the program, and charges each of its steps `weight` times.
-    fn backtrack(&self, text: &str, weight: usize, budget: &mut Budget) -> Result<Option<bool>, Error> {
-        let limit = (MATCH_STEPS + text.len() * MATCH_STEPS_PER_BYTE).min(budget.left() / weight + 1);
-        let (found, steps) = backtrack::search(&self.program, text, limit).unzip();
-        budget.spend(steps.unwrap_or(limit).saturating_mul(weight)).map(|()| found)
-    }
-}
-
-/// A pattern as the libraries compile it.
-#[derive(Debug)]
-enum Automata {
-    Plain(Box<Regex>),
-    Ecma(Box<Validator>),
-}
-
-impl Automata {
-    /// Compiles `count` automata with growing size limits until they fit. Their size is charged, because a
-    /// pattern of a few bytes can compile to a megabyte.
+    /// Tries growing size limits and charges them, because a pattern of a few bytes can compile to a megabyte.
     fn build(
         source: &str,
-        purpose: Purpose,
-        count: usize,
+        pattern: &str,
+        automata: usize,
         budget: &mut Budget,
     ) -> Result<Option<Self>, Error> {
+        let Some(model) = Model::new(pattern) else { return Ok(None) };
+        let automata = if model.backtracks() { automata } else { 1 };
         for bytes in [16 << 10, 128 << 10, MAX_PATTERN_BYTES] {
-            budget.spend(bytes / PATTERN_BYTES_PER_STEP * count)?;
-            let built = if purpose == Purpose::Comparison {
-                RegexBuilder::new(source)
-                    .delegate_size_limit(bytes)
-                    .build()
-                    .ok()
-                    .map(Box::new)
-                    .map(Self::Plain)
-            } else {
-                options(bytes).build(&json!({"pattern": source})).ok().map(Box::new).map(Self::Ecma)
-            };
-            if built.is_some() {
-                return Ok(built);
+            budget.spend(bytes / PATTERN_BYTES_PER_STEP * automata)?;
+            if let Some(regex) = build_regex(pattern, bytes, MAX_BACKTRACKS) {
+                let (name, short_text) = (shorten(source, 100), model.estimate(SHORT_TEXT));
+                return Ok(Some(Self { name, regex, model, short_text }));
             }
         }
         Ok(None)
     }
 
-    fn is_match(&self, text: &str) -> bool {
-        match self {
-            Self::Plain(regex) => regex.is_match(text).unwrap_or(false),
-            Self::Ecma(validator) => validator.is_valid(&text.into()),
+    /// Returns whether the pattern matches anywhere in `text`, or `None` if the library gives up.
+    pub fn is_found_in(&self, text: &str, allowance: &mut Allowance) -> Result<Option<bool>, Error> {
+        let worst = match text.len() {
+            ..=SHORT_TEXT => Some(self.short_text),
+            length => allowance.run(self.short_text.total(0), || self.model.estimate(length)),
+        };
+        let worst = worst.ok_or_else(|| too_complex(&self.name))?;
+        let found = worst.count_backtracks(MAX_WORK).and_then(|limit| match limit {
+            MAX_BACKTRACKS.. => allowance.run(worst.total(MAX_BACKTRACKS), || self.regex.is_match(text).ok()),
+            _ => self.search_with_limit(text, limit, allowance).map(Some),
+        });
+        found.ok_or_else(|| too_complex(&self.name))
+    }
+
+    /// Searches with a lowered backtracking limit. Returns `None` if that does not decide the search.
+    fn search_with_limit(&self, text: &str, limit: usize, allowance: &mut Allowance) -> Option<bool> {
+        let regex =
+            allowance.run(MAX_WORK, || build_regex(self.regex.as_str(), MAX_PATTERN_BYTES, limit))??;
+        let found = allowance.run(MAX_WORK, || regex.is_match(text).ok())?;
+        // `\G` depends on where a search starts, so such a search cannot be split.
+        if found.is_some() || regex.as_str().contains(r"\G") {
+            return found;
         }
+        // Moving to the next start position counts as backtracking, so give each position a search of its own.
+        for start in (0..=text.len()).filter(|start| text.is_char_boundary(*start)) {
+            let input = RegexInput::new(text).from_pos(start).anchored(true);
+            if allowance.run(MAX_WORK, || regex.is_match_input(input).ok())?? {
+                return Some(true);
+            }
+        }
+        Some(false)
+    }
+}
+
+/// Proves that a search by `jsonschema` will end soon. That library has no hook for its own searches.
+pub enum DryRun {
+    /// A pattern such as `^x-` or `^.{1,9}$`, which `jsonschema` matches in one pass without a regex engine.
+    Simple(String),
+    /// The same regular expression that `jsonschema` compiles.
+    Regex(Box<Matcher>),
+}
+
+impl DryRun {
+    /// Compiles an ECMA-262 pattern. Returns `None` if it is oversized, or its syntax is not supported.
+    pub fn compile(source: &str, budget: &mut Budget) -> Result<Option<Self>, Error> {
+        compilation::charge_parsing(source, budget)?;
+        let Ok(translated) = to_rust_regex(source) else { return Ok(None) };
+        let Ok(tree) = Expr::parse_tree(&translated) else { return Ok(None) };
+        let automata = compilation::charge_expansion(&tree.expr, budget)?;
+        let pattern = match (analyze_pattern(source), search_form(source, &translated)) {
+            (Some(_), _) | (_, Some(Search::RepeatedClass(_))) => {
+                return Ok(Some(Self::Simple(source.to_owned())));
+            }
+            (None, Some(Search::Collapsed(collapsed))) => collapsed.into(),
+            (None, None) => translated,
+        };
+        Ok(Matcher::build(source, &pattern, automata, budget)?.map(Box::new).map(Self::Regex))
+    }
+
+    /// Fails if searching `text` takes too much work.
+    pub fn check(&self, text: &str, allowance: &mut Allowance) -> Result<(), Error> {
+        match self {
+            Self::Regex(matcher) => matcher.is_found_in(text, allowance).map(drop),
+            Self::Simple(source) => {
+                allowance.0 -= (source.len() / 4 + text.len()) as f64;
+                if allowance.0 > 0.0 { Ok(()) } else { Err(too_complex(&shorten(source, 100))) }
+            }
+        }
+    }
+}
+
+fn build_regex(pattern: &str, bytes: usize, backtracks: usize) -> Option<Regex> {
+    RegexBuilder::new(pattern).delegate_size_limit(bytes).backtrack_limit(backtracks).build().ok()
+}
+
+fn too_complex(name: &str) -> Error {
+    Error(format!("the pattern {name} is too complex to match against this input"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn searches_use_up_the_allowance() {
+        for pattern in ["^a", "a+$", "(?:(?=a)(?=.)){999}"] {
+            let dry_run = DryRun::compile(pattern, &mut Budget::new()).unwrap().unwrap();
+            assert_eq!(dry_run.check("a", &mut Allowance::new()), Ok(()));
+            let allowance = &mut Allowance(10.0);
+            assert!((0..10_000).any(|_| dry_run.check("a", allowance).is_err()), "{pattern}");
+        }
+    }
+
+    #[test]
+    fn start_positions_do_not_use_up_a_lowered_limit() {
+        let matcher = Matcher::compile("(?<=é)(?!a)b", &mut Budget::new()).unwrap().unwrap();
+        let search = |text| matcher.search_with_limit(text, 2, &mut Allowance(f64::INFINITY));
+        assert_eq!([search("ééééééb"), search("ééééééab")], [Some(true), Some(false)]);
     }
 }

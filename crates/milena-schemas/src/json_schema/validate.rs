@@ -9,11 +9,12 @@ use std::sync::Arc;
 use jsonschema::error::{TypeKind, ValidationErrorKind as ErrorKind};
 use jsonschema::paths::LocationSegment;
 use jsonschema::{Draft, JsonType, Keyword, Registry, ValidationError, Validator};
+use serde::Deserialize as _;
 use serde_json::{Value, json};
 
 use super::Schema;
-use super::bundle::{self, BUNDLE_URI, GUARD_KEYWORD, NAMES_KEYWORD, PATTERN_KEYWORD};
-use super::pattern::{self, MAX_PATTERN_BYTES, Matcher, Purpose};
+use super::bundle::{self, BUNDLE_URI, GUARD_KEYWORD};
+use super::pattern::{Allowance, DryRun};
 use crate::json::Json;
 use crate::limits::{Budget, shorten};
 use crate::mismatch::Mismatch;
@@ -32,13 +33,14 @@ impl Schema {
     pub fn encode(&self, value: &Json, out: &mut Vec<u8>) -> Result<(), Error> {
         let validator = self.validator.get_or_init(|| self.compile()).as_ref().map_err(Error::clone)?;
         let instance = value.to_value()?;
+        let allowance = &mut Allowance::new();
         // First validate without building errors, because the errors of `jsonschema` contain copies of the
         // record. Only an invalid record is validated again to get the error.
-        if run_guarded(false, || validator.is_valid(&instance))? {
+        if run_guarded(false, allowance, || validator.is_valid(&instance))? {
             out.extend(value.to_line().bytes());
             return Ok(());
         }
-        Err(match run_guarded(true, || validator.validate(&instance)) {
+        Err(match run_guarded(true, allowance, || validator.validate(&instance)) {
             Ok(Err(error)) => describe_error(&error).into(),
             _ => Error(
                 "the value does not match the schema, and is too large to locate the mismatch".to_owned(),
@@ -53,22 +55,14 @@ impl Schema {
         let (bundle, patterns) = bundle::build(self).map_err(|error| unusable(&error))?;
         let registry = Registry::new().draft(Draft::Draft202012).add(BUNDLE_URI, &bundle);
         let registry = registry.and_then(|builder| builder.prepare()).map_err(|error| unusable(&error))?;
-        let find_pattern = Arc::new(move |purpose: Purpose, source: &Value| {
-            patterns.get(&(purpose, source.as_str()?.to_owned()))?.clone()
-        });
-        let find_name = find_pattern.clone();
-        pattern::options(MAX_PATTERN_BYTES)
+        bundle::options()
             .with_registry(&registry)
-            .with_keyword(GUARD_KEYWORD, move |guard, weight, _| {
-                let weight = weight.as_u64().and_then(|weight| weight.try_into().ok()).unwrap_or(1);
-                let names = guard.get(NAMES_KEYWORD).and_then(Value::as_array).into_iter().flatten();
-                let names = names.filter_map(|source| find_name(Purpose::Names, source)).collect();
-                Ok(Box::new(Guard { weight, names }))
-            })
-            .with_keyword(PATTERN_KEYWORD, move |_, source, _| {
-                let matcher = find_pattern(Purpose::Values, source)
-                    .ok_or_else(|| ValidationError::custom("unknown pattern"))?;
-                Ok(Box::new(PatternKeyword(matcher)))
+            .with_keyword(GUARD_KEYWORD, move |_, guard, _| {
+                let (weight, pattern, names) = <(usize, Option<&str>, Vec<&str>)>::deserialize(guard)
+                    .map_err(|error| ValidationError::custom(error.to_string()))?;
+                let find = |source: &str| patterns.get(source)?.clone();
+                let (pattern, names) = (pattern.and_then(find), names.into_iter().filter_map(find).collect());
+                Ok(Box::new(Guard { weight, pattern, names }))
             })
             .build(&json!({"$ref": format!("{BUNDLE_URI}#/$defs/0")}))
             .map(Box::new)
@@ -80,6 +74,7 @@ impl Schema {
 struct Usage {
     stack_start: usize,
     budget: Budget,
+    allowance: Allowance,
     /// Upper bound on the bytes of the record that `jsonschema` has copied into its errors so far, or `None`
     /// if this validation builds no errors.
     error_bytes: Option<usize>,
@@ -88,12 +83,12 @@ struct Usage {
 }
 
 impl Usage {
-    fn charge(&mut self, weight: usize, instance: &Value) -> Result<(), Error> {
+    fn charge(&mut self, guard: &Guard, instance: &Value) -> Result<(), Error> {
         if stack_address().abs_diff(self.stack_start) > MAX_STACK_BYTES {
             return Err(Error("the value and its schema are nested too deeply".to_owned()));
         }
         if let Some(bytes) = &mut self.error_bytes {
-            *bytes = bytes.saturating_add(weight.saturating_mul(1024 + estimate_size(instance)));
+            *bytes = bytes.saturating_add(guard.weight.saturating_mul(1024 + estimate_size(instance)));
             check_memory(*bytes)?;
         }
         let length = match instance {
@@ -102,35 +97,36 @@ impl Usage {
             Value::String(text) => text.len() / 16,
             _ => 0,
         };
-        self.budget.spend(1 + weight.saturating_mul(length + 1) / 64)
+        self.budget.spend(1 + guard.weight.saturating_mul(length + 1) / 64)?;
+        match (instance, &guard.pattern) {
+            (Value::String(text), Some(pattern)) => pattern.check(text, &mut self.allowance),
+            (Value::Object(members), _) => guard.names.iter().try_for_each(|pattern| {
+                members.keys().try_for_each(|name| pattern.check(name, &mut self.allowance))
+            }),
+            _ => Ok(()),
+        }
     }
 }
 
 /// Runs `validate` with limits on stack depth, work and memory. Fails if a limit was exceeded, because
 /// validation then skipped subschemas and its result is unreliable.
-fn run_guarded<T>(builds_errors: bool, validate: impl FnOnce() -> T) -> Result<T, Error> {
+fn run_guarded<T>(
+    builds_errors: bool,
+    allowance: &mut Allowance,
+    validate: impl FnOnce() -> T,
+) -> Result<T, Error> {
     let error_bytes = builds_errors.then_some(0);
     USAGE.set(Some(Usage {
         stack_start: stack_address(),
         budget: Budget::new(),
+        allowance: *allowance,
         error_bytes,
         result: Ok(()),
     }));
     let outcome = validate();
-    USAGE.take().map_or(Ok(()), |usage| usage.result).map(|()| outcome)
-}
-
-/// Runs a keyword's check with the current validation's resources. Returns `false` once a limit is exceeded.
-fn check_within_limits(check: impl FnOnce(&mut Usage) -> Result<bool, Error>) -> bool {
-    USAGE.with_borrow_mut(|usage| {
-        usage.as_mut().is_none_or(|usage| {
-            usage.result.is_ok()
-                && check(usage).unwrap_or_else(|error| {
-                    usage.result = Err(error);
-                    false
-                })
-        })
-    })
+    let Some(usage) = USAGE.take() else { return Ok(outcome) };
+    *allowance = usage.allowance;
+    usage.result.map(|()| outcome)
 }
 
 /// Returns the approximate stack position, which is used to limit recursion. A depth counter would not work,
@@ -158,45 +154,26 @@ struct Guard {
     /// Relative cost of validating a value against the subschema: the number of its patterns and required
     /// property names, plus 1.
     weight: usize,
-    /// The patterns that `jsonschema` matches against each property name.
-    names: Vec<Arc<Matcher>>,
+    /// The pattern that `jsonschema` will search for in a string.
+    pattern: Option<Arc<DryRun>>,
+    /// The patterns that it will search for in each property name.
+    names: Vec<Arc<DryRun>>,
 }
 
 impl<'i> Keyword<'i> for Guard {
     fn is_valid(&self, instance: &'i Value) -> bool {
-        check_within_limits(|usage| {
-            usage.charge(self.weight, instance)?;
-            for matcher in &self.names {
-                for (name, _) in instance.as_object().into_iter().flatten() {
-                    matcher.charge_name(name, &mut usage.budget)?;
+        USAGE.with_borrow_mut(|usage| {
+            usage.as_mut().is_none_or(|usage| {
+                if usage.result.is_ok() {
+                    usage.result = usage.charge(self, instance);
                 }
-            }
-            Ok(true)
+                usage.result.is_ok()
+            })
         })
     }
 
     fn validate(&self, instance: &'i Value) -> Result<(), ValidationError<'i>> {
         if self.is_valid(instance) { Ok(()) } else { Err(ValidationError::custom("limit exceeded")) }
-    }
-}
-
-/// The keyword `pattern`, with bounded work.
-struct PatternKeyword(Arc<Matcher>);
-
-impl<'i> Keyword<'i> for PatternKeyword {
-    fn is_valid(&self, instance: &'i Value) -> bool {
-        let Value::String(text) = instance else { return true };
-        check_within_limits(|usage| {
-            self.0.is_found_in(text, &mut usage.budget)?.ok_or_else(|| self.0.too_complex())
-        })
-    }
-
-    fn validate(&self, instance: &'i Value) -> Result<(), ValidationError<'i>> {
-        if self.is_valid(instance) {
-            return Ok(());
-        }
-        let (value, pattern) = (shorten(&instance.to_string(), 60), shorten(self.0.source(), 300));
-        Err(ValidationError::custom(format!(r#"{value} does not match "{pattern}""#)))
     }
 }
 

@@ -46,15 +46,82 @@ fn ordinary_patterns_are_enforced() {
 }
 
 #[test]
-fn ordinary_patterns_accept_long_values() {
-    for pattern in ["^.{1,65535}$", "^((?!<script).)*$", r"^(?!\s*$).+", "^(?:[a-z0-9+/]{4})*$"] {
-        assert_eq!(validate(&json!({"pattern": pattern}), &json!("text".repeat(15_000))), "", "{pattern}");
+fn ambiguous_patterns_are_decided() {
+    let (pattern, address) = (r"^(?!-)([a-z0-9]+-?)+$|^\S+@\S+$", "customersupportdepartment@example.com");
+    let host = "(?=^.{1,253}$)^([a-z0-9]+[-.]?)+$";
+    assert_eq!(validate(&json!({"pattern": pattern}), &json!(address)), "");
+    assert_eq!(validate(&names(pattern), &json!({address: 1})), "");
+    assert_eq!(compare(pattern, address), "");
+    assert!(compare(host, address).contains("PROPERTY_REMOVED"));
+    // The second pattern exceeds the backtracking limit, which does not matter if another branch matches.
+    for host in [host, "^([a-z0-9]+[-.]?)+(?<!-)$"] {
+        assert_eq!(validate(&json!({"anyOf": [{"pattern": host}, {"pattern": "@"}]}), &json!(address)), "");
+    }
+}
+
+#[test]
+fn ordinary_patterns_decide_long_values() {
+    let words: Vec<_> = ('a'..='z').cycle().zip(0..200).map(|(first, n)| format!("{first}word{n}")).collect();
+    let words = words.join("|");
+    for (pattern, bytes, end, matches) in [
+        ("^.{1,65535}$", 60_000, "", true),
+        ("^((?!<script).)*$", 15_000, "", true),
+        (r"^(?!\s*$).+", 100_000, "", true),
+        (r"^(?!\s).*(?<!\s)$", 100_000, "x", true),
+        (r"^(?!\s)(\w+\s?)*(?<!\s)$", 50_000, "x", true),
+        (r"^(?!.*(.)\1\1).*$", 15_000, "", true),
+        ("^(?:[a-z ]{4})*$", 100_000, "", true),
+        ("(?=.*password)", 100_000, "", false),
+        (".*foo(?=bar)", 100_000, "\nfoobar", true),
+        (r"(?=.*\d)(?=.*[a-z])", 8000, "\nab1", true),
+        (r"(?=.*\d)(?=.*[a-z])(?=.*[A-Z])", 100_000, "A1", true),
+        (&format!(r"(?i)\b(?:{words})\b"), 1_000_000, "", false),
+        (&format!("^(?!.*(?:{words})).*$"), 1_000_000, "", true),
+    ] {
+        let schema = json!({"if": {"pattern": pattern}, "then": matches, "else": !matches});
+        let text = "the quick brown fox ".repeat(bytes / 20) + end;
+        assert_eq!(validate(&schema, &json!(text)), "", "{pattern}");
+    }
+}
+
+#[test]
+fn ordinary_patterns_accept_many_names() {
+    let hosts: Value = (0..4000).map(|n| (format!("node-{n}.eu-west-1.compute.example.com"), 1)).collect();
+    assert_eq!(validate(&names(r"^([a-z0-9-]{1,63}\.){1,127}[a-z]{2,63}$"), &hosts), "");
+}
+
+#[test]
+fn rare_syntax_is_enforced() {
+    for (pattern, valid, invalid) in [
+        (r"^(a\1?){3}$", "aaa", "aa"),
+        (r"^(\((?:[^()]|\g<1>)*\))$", "(())", "(()"),
+        (r"^(<)?a(?(1)>|)$", "<a>", "<a"),
+        (r"(?<=\bx\s*)a++$", "x aa", "yx aa"),
+    ] {
+        assert_eq!(compare(pattern, valid), "", "{pattern}");
+        assert!(compare(pattern, invalid).contains("PROPERTY_REMOVED"), "{pattern}");
+    }
+}
+
+#[test]
+fn work_without_backtracking_is_bounded() {
+    let text = format!("aab{}z", "a".repeat(500_000));
+    for pattern in [
+        "^(?:(?=.*z).)*$",
+        r"b(a{99999})(?:(?=\1)a)*",
+        "^(?:.(?<=^[ab]*))*",
+        "a[ab]{9999}c",
+        "a[ab]{9999}(?=c)",
+        r"(?<=(a+))b\1(?:(?=(?:(?=.*z).)*).)*$",
+    ] {
+        assert!(validate(&json!({"pattern": pattern}), &json!(text)).contains("too complex"), "{pattern}");
+        assert!(validate(&names(pattern), &json!({&text: 1})).contains("too complex"), "{pattern}");
     }
 }
 
 #[test]
 fn endless_pattern_is_given_up() {
-    assert!(compare(ENDLESS, "a").contains("PROPERTY_REMOVED"));
+    assert!(compare(ENDLESS, "a").contains("too complex"));
     let modern = "https://json-schema.org/draft/2020-12/schema";
     for schema in [
         json!({"additionalProperties": {"pattern": ENDLESS}}),
@@ -81,5 +148,5 @@ fn compilation_is_bounded() {
     }
     // Each group calls the previous one twice, and the library would expand every call.
     let calls: String = (1..40).map(|group| format!(r"(\g<{group}>\g<{group}>)")).collect();
-    assert!(compare(&format!("(a){calls}"), "a").contains("PROPERTY_REMOVED"));
+    assert!(compare(&format!("(a){calls}"), "a").contains("too complex"));
 }

@@ -1,0 +1,338 @@
+//! Estimates the most work that `fancy-regex` can do in one search, up to a small constant factor.
+//!
+//! The library interprets "hard" expressions, such as look-arounds, and everything that precedes them. It gives the
+//! regular tail of the pattern and of each look-around to an automaton. All work either lies on the path that the
+//! interpreter is trying, or was discarded by backtracking. Backtracking returns to the latest choice, and every
+//! optional iteration of a loop is a choice, so it discards only mandatory iterations and finished look-arounds.
+//!
+//! The numbers are floats, because nested counts overflow any integer.
+
+use fancy_regex::internal::{
+    AnalyzeContext, Info, OptimizeOptions, analyze, can_compile_as_anchored, optimize,
+};
+use fancy_regex::{Assertion, Expr, LookAround};
+
+use super::compilation::{MAX_RECURSION, class_steps};
+
+/// Work for interpreting one expression.
+const INSTRUCTION: f64 = 16.0;
+/// The library's limit on pending choices.
+const MAX_CHOICES: f64 = 1e6;
+/// Approximate number of states in an automaton of the maximum size.
+const MAX_STATES: f64 = 3e4;
+/// The library's count for a repetition without a maximum. It also serves as an unlimited length.
+const UNLIMITED: f64 = usize::MAX as f64;
+
+#[derive(Clone, Copy, Debug)]
+pub struct WorstCase {
+    path: f64,
+    per_backtrack: f64,
+}
+
+impl WorstCase {
+    pub fn total(self, backtracks: usize) -> f64 {
+        self.path + self.per_backtrack * backtracks as f64
+    }
+
+    /// Returns how often a search can backtrack within `work`, or `None` if even one path can take more.
+    #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "the cast saturates")]
+    pub fn count_backtracks(self, work: f64) -> Option<usize> {
+        (self.path < work).then(|| ((work - self.path) / self.per_backtrack) as usize)
+    }
+}
+
+/// The properties of a pattern that decide its work.
+#[derive(Debug)]
+pub struct Model {
+    root: Node,
+    is_anchored: bool,
+    /// Number of groups, counters and look-arounds. The interpreter searches or copies their state at each step.
+    slots: f64,
+}
+
+impl Model {
+    /// Analyzes a pattern as the library does. Its expansion must have been charged.
+    pub fn new(pattern: &str) -> Option<Self> {
+        let mut tree = Expr::parse_tree(pattern).ok()?;
+        let explicit_capture_group_0 = optimize(&mut tree, OptimizeOptions::default());
+        let info = analyze(&tree, AnalyzeContext { explicit_capture_group_0, ..Default::default() }).ok()?;
+        let mut builder = Builder { root: &info, calls: Vec::new(), slots: 0.0 };
+        let root = builder.build(&info);
+        Some(Self { root, is_anchored: can_compile_as_anchored(&tree.expr), slots: builder.slots })
+    }
+
+    pub fn backtracks(&self) -> bool {
+        self.root.is_hard
+    }
+
+    /// Returns the worst case for a text of at most `length` bytes.
+    pub fn estimate(&self, length: usize) -> WorstCase {
+        let positions = length as f64 + 1.0;
+        if !self.backtracks() {
+            return WorstCase {
+                path: INSTRUCTION + self.root.scan(positions, positions),
+                per_backtrack: 0.0,
+            };
+        }
+        let work = self.root.interpret(Place { is_tail: true, runs_once: self.is_anchored }, positions);
+        let weight = (self.slots / 32.0).max(1.0);
+        WorstCase { path: work.path(&self.root, positions) * weight, per_backtrack: work.discarded * weight }
+    }
+}
+
+#[derive(Debug)]
+struct Node {
+    kind: Kind,
+    children: Vec<Node>,
+    is_hard: bool,
+    /// Bounds on the length of a match, in characters.
+    shortest: f64,
+    longest: f64,
+    /// Number of states in an automaton that reads backward, which needs many for a Unicode class.
+    reverse_states: f64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Kind {
+    /// A character, with its case folded.
+    Literal(Option<char>),
+    StartOfText,
+    /// A backreference or `\Z`, with its work per byte of the text.
+    Comparison(f64),
+    /// A concatenation, a group, or any other leaf.
+    Sequence,
+    Choice,
+    Repeat {
+        min: f64,
+        max: f64,
+    },
+    /// A look-ahead or an atomic group, which forgets its choices when it ends.
+    Atomic,
+    LookBehind {
+        is_fixed: bool,
+    },
+    /// Syntax that Java and ECMA-262 lack, such as `(?~a)`. Its parts count as repeated at every position.
+    Exotic,
+}
+
+struct Builder<'a> {
+    root: &'a Info<'a>,
+    /// The groups that are being expanded in place of a subroutine call.
+    calls: Vec<usize>,
+    slots: f64,
+}
+
+impl Builder<'_> {
+    fn build(&mut self, info: &Info<'_>) -> Node {
+        let mut children: Vec<_> = info.children.iter().map(|child| self.build(child)).collect();
+        if let Expr::SubroutineCall(group) = *info.expr
+            && self.calls.iter().filter(|call| **call == group).count() < MAX_RECURSION
+        {
+            self.calls.push(group);
+            children.push(self.build(find_group(self.root, group).unwrap_or(self.root)));
+            self.calls.pop();
+        }
+        let each = |field: fn(&Node) -> f64| children.iter().map(field);
+        let (shortest, longest) = (each(|child| child.shortest), each(|child| child.longest));
+        let (kind, shortest, longest): (_, f64, f64) = match info.expr {
+            Expr::Literal { val, .. } => {
+                (Kind::Literal(val.to_lowercase().to_uppercase().chars().next()), 1.0, 1.0)
+            }
+            Expr::Assertion(Assertion::StartText) => (Kind::StartOfText, 0.0, 0.0),
+            Expr::Assertion(Assertion::EndTextIgnoreTrailingNewlines { .. }) => {
+                (Kind::Comparison(0.25), 0.0, 0.0)
+            }
+            Expr::Backref { casei, .. } => {
+                (Kind::Comparison(if *casei { 4.0 } else { 0.01 }), info.min_size.min(1) as f64, UNLIMITED)
+            }
+            Expr::Alt(_) => (Kind::Choice, shortest.fold(UNLIMITED, f64::min), longest.fold(0.0, f64::max)),
+            Expr::Repeat { lo, hi, .. } => {
+                // The library accepts counts in the wrong order.
+                let (min, max, shortest) = (*lo.min(hi) as f64, *lo.max(hi) as f64, shortest.sum::<f64>());
+                // The library does not detect empty iterations if it believes that there are none.
+                let may_spin = shortest < 1.0 && info.children.iter().any(|child| child.min_size > 0);
+                let limit = if may_spin { max.min(min + MAX_CHOICES) } else { max };
+                (Kind::Repeat { min, max: limit }, shortest * min, longest.sum::<f64>() * max)
+            }
+            Expr::LookAround(_, LookAround::LookAhead | LookAround::LookAheadNeg) => (Kind::Atomic, 0.0, 0.0),
+            Expr::LookAround(..) => {
+                (Kind::LookBehind { is_fixed: info.children.iter().all(|child| child.const_size) }, 0.0, 0.0)
+            }
+            Expr::AtomicGroup(_) => (Kind::Atomic, shortest.sum(), longest.sum()),
+            // The translation from ECMA-262 puts such a condition around backreferences.
+            Expr::Conditional { condition, .. }
+                if matches!(**condition, Expr::BackrefExistsCondition { .. }) =>
+            {
+                (Kind::Choice, shortest.skip(1).fold(UNLIMITED, f64::min), longest.sum())
+            }
+            Expr::Conditional { .. } | Expr::Absent(_) | Expr::DefineGroup { .. } => {
+                (Kind::Exotic, 0.0, UNLIMITED)
+            }
+            // A call beyond the recursion limit never matches.
+            Expr::SubroutineCall(_) if children.is_empty() => (Kind::Sequence, 1.0, 1.0),
+            _ if children.is_empty() => (Kind::Sequence, info.min_size as f64, info.max_size as f64),
+            _ => (Kind::Sequence, shortest.sum(), longest.sum()),
+        };
+        let reverse_states = match info.expr {
+            Expr::Delegate { inner, .. } => (1 + class_steps(inner, false)) as f64,
+            Expr::Backref { .. } => MAX_STATES,
+            _ => MAX_STATES.min(1.0 + kind.copies() * each(|child| child.reverse_states).sum::<f64>()),
+        };
+        self.slots += f64::from(!children.is_empty() && !matches!(info.expr, Expr::Concat(_) | Expr::Alt(_)));
+        let (shortest, longest) = (shortest.min(u32::MAX.into()), longest.min(UNLIMITED));
+        Node { kind, children, is_hard: info.hard, shortest, longest, reverse_states }
+    }
+}
+
+/// Finds a capture group by its number. Group 0 is the whole pattern, which has no node of its own.
+fn find_group<'a>(info: &'a Info<'a>, group: usize) -> Option<&'a Info<'a>> {
+    if matches!(info.expr, Expr::Group(_)) && info.start_group() == group {
+        return Some(info);
+    }
+    find_group(info.children.get(info.children.partition_point(|child| child.end_group() <= group))?, group)
+}
+
+impl Kind {
+    /// Returns how many copies of the children an automaton contains.
+    fn copies(self) -> f64 {
+        match self {
+            Self::Repeat { min, max } => (if max < UNLIMITED { max } else { min }).max(1.0),
+            _ => 1.0,
+        }
+    }
+}
+
+/// Where in the pattern an expression is interpreted.
+#[derive(Clone, Copy, Default)]
+struct Place {
+    /// Whether nothing that follows can backtrack into the expression, so that an automaton can match it.
+    is_tail: bool,
+    /// Whether no backtracking can start the expression again, as with a look-ahead after a leading `^`.
+    runs_once: bool,
+}
+
+/// The work of interpreting an expression once.
+#[derive(Clone, Copy, Default)]
+struct Work {
+    fixed: f64,
+    /// Additional work for each character that the expression consumes.
+    per_character: f64,
+    /// The most work that backtracking once can discard.
+    discarded: f64,
+}
+
+impl Work {
+    fn indivisible(fixed: f64) -> Self {
+        Self { fixed, per_character: 0.0, discarded: fixed }
+    }
+
+    fn and(self, other: Self) -> Self {
+        Self {
+            fixed: self.fixed + other.fixed,
+            per_character: self.per_character.max(other.per_character),
+            discarded: self.discarded + other.discarded,
+        }
+    }
+
+    fn path(self, node: &Node, positions: f64) -> f64 {
+        self.fixed + self.per_character * node.longest.min(positions)
+    }
+}
+
+impl Node {
+    /// Counts the visits to an automaton's states, if the expression can start at `starts` of the text's `positions`.
+    /// A state is visited at most once per position.
+    fn scan(&self, starts: f64, positions: f64) -> f64 {
+        let children = self.children.iter();
+        match self.kind {
+            Kind::Choice => starts + children.map(|child| child.scan(starts, positions)).sum::<f64>(),
+            Kind::Repeat { .. } => {
+                let starts = positions.min(starts + (self.longest - self.shortest));
+                let reachable = |child: &Node| self.kind.copies().min(1.0 + positions / child.shortest);
+                children.map(|child| reachable(child) * (starts + child.scan(starts, positions))).sum()
+            }
+            _ if self.children.len() > 1 => scan_sequence(&self.children, starts, positions),
+            _ => starts + scan_sequence(&self.children, starts, positions),
+        }
+    }
+
+    fn interpret(&self, place: Place, positions: f64) -> Work {
+        if place.is_tail && !self.is_hard {
+            return delegate(std::slice::from_ref(self), place.runs_once, positions);
+        }
+        let with_children = |work: &dyn Fn(&Node) -> Work| {
+            self.children.iter().map(work).fold(Work::indivisible(INSTRUCTION), Work::and)
+        };
+        let path = |child: &Node, is_tail| {
+            child.interpret(Place { is_tail, runs_once: false }, positions).path(child, positions)
+        };
+        match self.kind {
+            Kind::Literal(_) | Kind::StartOfText => Work::indivisible(2.0),
+            Kind::Comparison(per_byte) => Work::indivisible(INSTRUCTION + per_byte * positions),
+            Kind::Sequence => self.interpret_sequence(place, positions),
+            Kind::Choice | Kind::Repeat { min: 0.0, max: 1.0 } => {
+                with_children(&|child| child.interpret(place, positions))
+            }
+            Kind::Repeat { min, max } => with_children(&|child| child.interpret_loop(min, max, positions)),
+            Kind::Atomic => with_children(&|child| {
+                let body = child.interpret(Place { is_tail: true, ..place }, positions);
+                let whole = Work::indivisible(body.path(child, positions));
+                if place.runs_once { Work { discarded: body.discarded, ..whole } } else { whole }
+            }),
+            Kind::LookBehind { is_fixed } => with_children(&|child| {
+                let reach = child.longest.min(positions);
+                // The library reads backward to find the start, and may then try two ways to match forward.
+                let (states, ways) = if is_fixed { (1.0, 1.0) } else { (child.reverse_states, 2.0) };
+                Work::indivisible(states * reach + ways * path(child, false))
+            }),
+            Kind::Exotic => with_children(&|child| Work::indivisible(positions * path(child, true))),
+        }
+    }
+
+    fn interpret_sequence(&self, mut place: Place, positions: f64) -> Work {
+        let regular = self.children.iter().rev().take_while(|child| place.is_tail && !child.is_hard).count();
+        let (head, tail) = self.children.split_at(self.children.len() - regular);
+        place.is_tail &= self.children.len() == 1;
+        let mut work = Work::default();
+        for child in head {
+            work = work.and(child.interpret(place, positions));
+            place.runs_once &= child.children.is_empty() || child.kind == Kind::Atomic;
+        }
+        work.and(delegate(tail, place.runs_once, positions))
+    }
+
+    /// Returns the work of `min` to `max` iterations of this expression.
+    fn interpret_loop(&self, min: f64, max: f64, positions: f64) -> Work {
+        let body = self.interpret(Place::default(), positions).and(Work::indivisible(2.0));
+        let discarded = body.discarded * min.min(positions / self.shortest).max(1.0);
+        let may_be_empty = self.shortest < 1.0;
+        // Only the count limits empty iterations. For a small count, this bound is also the tighter one.
+        if max <= 8.0 || (may_be_empty && max < UNLIMITED) {
+            return Work { fixed: body.fixed * max.max(1.0), discarded, ..body };
+        }
+        let fixed = body.fixed * if may_be_empty { min + 1.0 } else { 1.0 };
+        Work { fixed, per_character: body.per_character + body.fixed / self.shortest.max(1.0), discarded }
+    }
+}
+
+/// Returns the work of one instruction that matches `parts` with an automaton.
+fn delegate(parts: &[Node], runs_once: bool, positions: f64) -> Work {
+    let work = Work::indivisible(INSTRUCTION + scan_sequence(parts, 1.0, positions));
+    if runs_once { Work { discarded: INSTRUCTION, ..work } } else { work }
+}
+
+fn scan_sequence(parts: &[Node], mut starts: f64, positions: f64) -> f64 {
+    let (mut visits, mut word_start) = (0.0, None);
+    for part in parts {
+        // Partial matches of a word overlap only where its first character occurs again.
+        let is_in_word = matches!(part.kind, Kind::Literal(_)) && starts >= positions;
+        let is_covered = is_in_word && word_start.is_some_and(|first| first != part.kind);
+        word_start = is_in_word.then(|| word_start.unwrap_or(part.kind));
+        visits += if is_covered { 1.0 } else { part.scan(starts, positions) };
+        starts = match part.kind {
+            Kind::StartOfText => 1.0,
+            _ => positions.min(starts + (part.longest - part.shortest)),
+        };
+    }
+    visits
+}

@@ -71,6 +71,7 @@ fn ordinary_patterns_decide_long_values() {
         (r"^(?!\s)(\w+\s?)*(?<!\s)$", 50_000, "x", true),
         (r"^(?!.*(.)\1\1).*$", 15_000, "", true),
         ("^(?:[a-z ]{4})*$", 100_000, "", true),
+        (r"^(?:\w++\s?)*$", 100_000, "", true),
         ("(?=.*password)", 100_000, "", false),
         (".*foo(?=bar)", 100_000, "\nfoobar", true),
         (r"(?=.*\d)(?=.*[a-z])", 8000, "\nab1", true),

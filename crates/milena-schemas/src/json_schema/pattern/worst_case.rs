@@ -149,7 +149,7 @@ impl Builder<'_> {
             Expr::Repeat { lo, hi, .. } => {
                 // The library accepts counts in the wrong order.
                 let (min, max, shortest) = (*lo.min(hi) as f64, *lo.max(hi) as f64, shortest.sum::<f64>());
-                // The library does not detect empty iterations if it believes that there are none.
+                // The library does not detect empty iterations if its analysis rules them out.
                 let may_spin = shortest < 1.0 && info.children.iter().any(|child| child.min_size > 0);
                 let limit = if may_spin { max.min(min + MAX_CHOICES) } else { max };
                 (Kind::Repeat { min, max: limit }, shortest * min, longest.sum::<f64>() * max)
@@ -274,6 +274,13 @@ impl Node {
                 with_children(&|child| child.interpret(place, positions))
             }
             Kind::Repeat { min, max } => with_children(&|child| child.interpret_loop(min, max, positions)),
+            // A possessive repetition such as `\w++` reads no further than it consumes.
+            Kind::Atomic if self.longest > 0.0 && self.children.iter().all(Node::repeats_one_character) => {
+                with_children(&|child| Work {
+                    discarded: path(child, true),
+                    ..child.interpret(Place::default(), positions)
+                })
+            }
             Kind::Atomic => with_children(&|child| {
                 let body = child.interpret(Place { is_tail: true, ..place }, positions);
                 let whole = Work::indivisible(body.path(child, positions));
@@ -287,6 +294,12 @@ impl Node {
             }),
             Kind::Exotic => with_children(&|child| Work::indivisible(positions * path(child, true))),
         }
+    }
+
+    fn repeats_one_character(&self) -> bool {
+        let is_repeated_leaf = matches!(self.kind, Kind::Repeat { .. })
+            && self.children.iter().all(|child| child.children.is_empty());
+        is_repeated_leaf && !self.is_hard
     }
 
     fn interpret_sequence(&self, mut place: Place, positions: f64) -> Work {

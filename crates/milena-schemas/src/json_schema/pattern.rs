@@ -26,8 +26,8 @@ pub const MAX_BACKTRACKS: usize = 20_000;
 const PATTERN_BYTES_PER_STEP: usize = 32;
 /// Maximum work of one search, and the size of an [`Allowance`]. The unit is one visit to a state of an automaton.
 const MAX_WORK: f64 = 5e8;
-/// Approximate speed of an optimized build.
-const WORK_PER_SECOND: f64 = 2.5e8;
+/// Approximate speed of a search. An unoptimized build needs more time to accept the same records.
+const WORK_PER_SECOND: f64 = if cfg!(debug_assertions) { 2.5e7 } else { 2.5e8 };
 /// Length in bytes up to which all texts share one worst case, which is computed in advance.
 const SHORT_TEXT: usize = 64;
 

@@ -224,7 +224,6 @@ impl Session {
                 in_memory: MOST_IN_MEMORY.min(params.memory_bytes).saturating_sub(in_memory),
             };
             let watch = Watch { mailbox: &self.mailbox, slot: number };
-            budget.memory_bytes = params.memory_bytes.saturating_sub(in_memory);
             let outcome = entry.read(view, params, limits, &mut budget, watch);
             let bytes = outcome.as_ref().map_or(0, |found| found.records.len());
             if outcome.as_ref().is_ok_and(|found| !matches!(found.records, Records::File(_))) {

@@ -1,37 +1,38 @@
 //! Hides batches without records from consumers.
 //!
 //! Compaction, restores and skipped damage leave such *empty batches*. Some clients advance only by records, and
-//! kafka-go panics at two empty batches in a row. A consumer therefore gets at most one, as the last batch of a
-//! response, and only if no later record can be read now. It lets the other clients reach the end offset.
+//! kafka-go panics at two empty batches in a row. A response therefore ends with one only if no later record can be
+//! read now. It lets the other clients reach the end offset. Single empty batches between records remain only if the
+//! response has no memory left for a copy without them.
 
 mod filter;
 mod runs;
 
 use bytes::Bytes;
 use milena_protocol::Records;
-use milena_records::BatchHeader;
+use milena_records::{BatchHeader, HEADER_LEN};
+use parking_lot::Mutex;
 
 use crate::{FetchFrom, Fetched, Partition, PartitionError, ReadLimits};
 use filter::last_of_leading_empty_batches;
 pub(crate) use filter::{Filter, is_empty_batch};
 pub(crate) use runs::EmptyRuns;
+use runs::LogVersion;
 
 /// Size in bytes of one read in search of the next record. It covers about 1,000 empty batches.
 const SEARCH_BYTES: usize = 64 << 10;
 /// Number of such reads that the partitions of a fetch share.
 const SEARCH_READS: usize = 256;
 
-/// The resources that one fetch may still use to skip batches without records.
+/// The reads that one fetch may still use to skip batches without records.
 #[derive(Debug)]
 pub struct SkipBudget {
-    /// Number of bytes that the response may still hold in memory.
-    pub memory_bytes: usize,
     reads: usize,
 }
 
 impl Default for SkipBudget {
     fn default() -> SkipBudget {
-        SkipBudget { memory_bytes: usize::MAX, reads: SEARCH_READS }
+        SkipBudget { reads: SEARCH_READS }
     }
 }
 
@@ -55,17 +56,20 @@ impl Partition {
         limits: ReadLimits,
         budget: &mut SkipBudget,
     ) -> Result<Fetched, PartitionError> {
-        let (mut found, resume_at) = self.read_filtered(from, limits, budget)?;
-        if let Some(offset) = resume_at {
-            // The client's last epoch applies only to its own offset, and the first read has checked it.
-            let from = FetchFrom { offset, last_fetched_epoch: -1, ..from };
+        let (mut found, is_in_run) = match self.read_known_run(from, limits) {
+            Some(found) => (found, true),
+            None => self.read_filtered(from, limits)?,
+        };
+        if is_in_run {
+            // The client's last epoch applies only to its own offset, and has been checked.
+            let from = FetchFrom { last_fetched_epoch: -1, ..from };
             let search = self.search_run(from, found.end, budget);
             if let Some(last) = search.last {
-                found.records = Records::Memory(Bytes::copy_from_slice(&last.to_bytes()));
+                found.records = records_of_header(last);
             }
             // If this read fails, the consumer advances to its offset, and gets the error or a redirect there.
             if let Some(offset) = search.end.filter(|offset| *offset < found.end)
-                && let Ok((later, _)) = self.read_filtered(FetchFrom { offset, ..from }, limits, budget)
+                && let Ok((later, _)) = self.read_filtered(FetchFrom { offset, ..from }, limits)
                 // Records that are being downloaded or do not fit come with a later response.
                 && (!later.records.is_empty() || later.is_from_bucket || !limits.whole_batch)
             {
@@ -82,27 +86,45 @@ impl Partition {
         self.search_run(from, up_to, budget).end
     }
 
-    /// Reads once. If that yields batches but no records, also returns the offset after them.
-    fn read_filtered(
-        &self,
-        from: FetchFrom,
-        limits: ReadLimits,
-        budget: &SkipBudget,
-    ) -> Result<(Fetched, Option<i64>), PartitionError> {
-        let filter = Filter::new(from.offset, budget.memory_bytes);
-        let mut found = self.read_batches(from, limits, Some(filter))?;
+    /// Returns the last batch of the known run at `from`, without a read. A fetch that waits for the next tiered
+    /// record would otherwise need two chunks in the cache at once.
+    fn read_known_run(&self, from: FetchFrom, limits: ReadLimits) -> Option<Fetched> {
+        let runs = self.empty_runs.get().filter(|_| limits.whole_batch || limits.max_bytes >= HEADER_LEN)?;
+        let found = self.check_fetch(from).ok().filter(|found| found.diverging.is_none())?;
+        let last = runs.lock().find(self.log_version(), from.offset, found.end)?;
+        Some(Fetched { records: records_of_header(last), ..found })
+    }
+
+    /// Reads once. Also returns whether that yields batches but no records.
+    fn read_filtered(&self, from: FetchFrom, limits: ReadLimits) -> Result<(Fetched, bool), PartitionError> {
+        let (version, filter) = (self.log_version(), Filter::new(from.offset, limits));
+        let mut found = self.read_batches(from, limits, Some(&filter))?;
         // This lookup needs the size of the batches in the log.
         found.aborted = self.aborted(from, &found)?;
-        let resume_at = match &mut found.records {
-            Records::Memory(batches) => filter.apply(batches, found.end),
-            Records::File(_) => None,
-        };
-        Ok((found, resume_at))
+        if let Records::Memory(batches) = &mut found.records
+            && let Some(last) = filter.apply(batches, found.end)
+        {
+            self.remember_run(version, from.offset, last);
+            return Ok((Fetched { records: records_of_header(last), ..found }, true));
+        }
+        // The next fetch starts at this run, and should not download its chunk again.
+        if let Some((start, last)) = filter.trailing_run.get().filter(|_| found.is_from_bucket) {
+            self.remember_run(version, start, last);
+        }
+        Ok((found, false))
+    }
+
+    fn log_version(&self) -> LogVersion {
+        (self.state().leader_epoch, self.reader().rewrites())
+    }
+
+    fn remember_run(&self, version: LogVersion, start: i64, last: BatchHeader) {
+        self.empty_runs.get_or_init(Mutex::default).lock().insert(version, start, last);
     }
 
     fn search_run(&self, from: FetchFrom, up_to: i64, budget: &mut SkipBudget) -> Search {
-        let version = (self.state().leader_epoch, self.reader().rewrites());
-        let mut last = self.empty_runs.lock().find(version, from.offset, up_to);
+        let version = self.log_version();
+        let mut last = self.empty_runs.get().and_then(|runs| runs.lock().find(version, from.offset, up_to));
         // Each partition advances, even if others have used up the budget.
         budget.reads = budget.reads.max(2);
         let end = loop {
@@ -115,8 +137,8 @@ impl Partition {
             }
             budget.reads -= 1;
             let limits = ReadLimits { max_bytes: SEARCH_BYTES, whole_batch: true, in_memory: 0 };
-            let filter = Filter::new(offset, SEARCH_BYTES);
-            let further = match self.read_batches(FetchFrom { offset, ..from }, limits, Some(filter)) {
+            let filter = Filter::new(offset, limits);
+            let further = match self.read_batches(FetchFrom { offset, ..from }, limits, Some(&filter)) {
                 Ok(Fetched { records: Records::Memory(batches), .. }) => {
                     last_of_leading_empty_batches(&batches, up_to)
                 }
@@ -128,10 +150,14 @@ impl Partition {
             last = further;
         };
         if let Some(last) = last {
-            self.empty_runs.lock().insert(version, from.offset, last);
+            self.remember_run(version, from.offset, last);
         }
         Search { last, end }
     }
+}
+
+fn records_of_header(empty: BatchHeader) -> Records {
+    Records::Memory(Bytes::copy_from_slice(&empty.to_bytes()))
 }
 
 #[cfg(test)]

@@ -81,8 +81,8 @@ pub struct Partition {
     pub(super) error_logged_at_ms: AtomicI64,
     /// The progress of repairs of the log.
     pub(super) repairs: Mutex<Repairs>,
-    /// The runs of batches without records that consumers have recently read.
-    pub(super) empty_runs: Mutex<EmptyRuns>,
+    /// The runs of batches without records that consumers have recently read. Other logs need no lock.
+    pub(super) empty_runs: OnceLock<Mutex<EmptyRuns>>,
     pub(super) waiters: Waiters,
     /// Requests that wait for a flush.
     pub(super) flush_waiters: Waiters,
@@ -151,7 +151,7 @@ impl Partition {
             leadership: LeadershipEpochs::default(),
             error_logged_at_ms: AtomicI64::new(0),
             repairs: Mutex::default(),
-            empty_runs: Mutex::default(),
+            empty_runs: OnceLock::new(),
             waiters: Waiters::default(),
             followers: FollowerSlots::default(),
             isr_queued: AtomicBool::new(false),
@@ -365,7 +365,9 @@ impl Partition {
         }
         self.reader.store(Arc::new(new.reader()));
         // The new log counts its rewrites from 0.
-        *self.empty_runs.lock() = EmptyRuns::default();
+        if let Some(runs) = self.empty_runs.get() {
+            *runs.lock() = EmptyRuns::default();
+        }
         let old = std::mem::replace(log, new);
         drop(guard);
         // The new log is fully flushed.

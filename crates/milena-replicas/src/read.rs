@@ -161,7 +161,7 @@ impl Partition {
         &self,
         from: FetchFrom,
         limits: ReadLimits,
-        filter: Option<Filter>,
+        filter: Option<&Filter>,
     ) -> Result<Fetched, PartitionError> {
         self.fetch_from_tiers(from, limits, filter, |from| {
             self.fetch_with(from, limits, |end| watched(|| self.locate(from.offset, end, limits, filter)))
@@ -213,7 +213,7 @@ impl Partition {
         offset: i64,
         up_to: i64,
         limits: ReadLimits,
-        filter: Option<Filter>,
+        filter: Option<&Filter>,
     ) -> Result<Records, PartitionError> {
         if limits.in_memory >= LogReader::MAX_TAIL_BYTES
             && let Some((bytes, _)) = self.reader().read_tail(offset, limits.max_bytes, up_to)
@@ -541,7 +541,7 @@ impl Partition {
 pub(super) fn records_of(
     slice: FileSlice,
     in_memory: usize,
-    filter: Option<Filter>,
+    filter: Option<&Filter>,
     up_to: i64,
 ) -> Option<Records> {
     if slice.len <= in_memory.max(ALWAYS_IN_MEMORY) {

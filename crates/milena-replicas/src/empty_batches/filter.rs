@@ -1,16 +1,21 @@
 //! Removes the empty batches from one read.
 
+use std::cell::Cell;
+
 use bytes::{Buf as _, Bytes};
 use milena_isolation::compute;
 use milena_protocol::Records;
-use milena_records::{Batch, BatchHeader, HEADER_LEN, PREFIX_LEN, entry_len};
+use milena_records::{Batch, BatchHeader, HEADER_LEN, entry_len};
 use milena_storage::FileSlice;
 
-use crate::read::{ALWAYS_IN_MEMORY, file_backed_records};
+use super::{SEARCH_BYTES, records_of_header};
+use crate::read::{ALWAYS_IN_MEMORY, MOST_IN_MEMORY, ReadLimits, file_backed_records};
 
-/// Maximum number of bytes that are read into memory to be filtered. It is the consumers' default
-/// `max.partition.fetch.bytes`, so they need no additional fetches.
-const MAX_COPY_BYTES: usize = 1 << 20;
+/// Size in bytes below which a read is not shortened just to omit a single empty batch between records. Such a
+/// batch harms no client, but many short reads would.
+const SHORT_READ_BYTES: usize = MOST_IN_MEMORY / 2;
+/// Maximum number of bytes that are scanned beyond a [`Prefix`].
+const LOOKAHEAD_BYTES: usize = 1 << 20;
 /// Read size in bytes while looking for empty batches in a file.
 const SCAN_BYTES: usize = 16 << 10;
 /// Maximum decompressed size of a batch whose last record is looked up, in bytes.
@@ -19,51 +24,92 @@ const MAX_DECOMPRESSED_BYTES: usize = 16 << 20;
 const LONG_LOOKUP_BYTES: usize = 16 << 10;
 
 /// The filter for a read at one offset.
-#[derive(Clone, Copy)]
 pub(crate) struct Filter {
     offset: i64,
-    copy_bytes: usize,
+    limits: ReadLimits,
+    /// The first offset and the last batch of the run that followed the read's last record.
+    pub(super) trailing_run: Cell<Option<(i64, BatchHeader)>>,
 }
 
 impl Filter {
-    pub(super) fn new(offset: i64, memory_bytes: usize) -> Filter {
-        Filter { offset, copy_bytes: memory_bytes.clamp(ALWAYS_IN_MEMORY, MAX_COPY_BYTES) }
+    pub(super) fn new(offset: i64, limits: ReadLimits) -> Filter {
+        Filter { offset, limits, trailing_run: Cell::new(None) }
     }
 
-    /// Returns the leading batches of `slice`: in the file if they need no filtering, and otherwise in memory.
+    /// Returns the leading batches of `slice`: in the file, or in memory if [`Filter::apply`] has work to do.
     /// Returns `None` if they cannot be read.
-    pub(crate) fn prepare(self, slice: FileSlice, up_to: i64) -> Option<Records> {
-        let first = BatchHeader::parse(&read(&slice, 0, HEADER_LEN)?);
-        let len = match first {
-            Ok(first) if self.is_inside_compacted(&first) && first.size_in_bytes() <= self.copy_bytes => 0,
-            _ => bytes_before_empty_batch(&slice)?,
-        };
-        if len == slice.len || (len + HEADER_LEN == slice.len && slice.next_offset >= up_to) {
-            return Some(file_backed_records(slice));
+    pub(crate) fn prepare(&self, slice: FileSlice, up_to: i64) -> Option<Records> {
+        let head = read(&slice, 0, HEADER_LEN)?;
+        if is_empty_batch(&head) {
+            let mut batches = read(&slice, 0, SEARCH_BYTES)?;
+            batches.truncate(entries(&batches).map_while(empty_header).count() * HEADER_LEN);
+            return Some(Records::Memory(batches));
         }
-        if len > 0 && len + HEADER_LEN >= slice.len.min(self.copy_bytes) {
-            return Some(file_backed_records(FileSlice { len, ..slice }));
+        let mut copy_bytes = self.limits.in_memory.max(ALWAYS_IN_MEMORY);
+        let mut prefix = Prefix::scan(&slice, 0)?;
+        if prefix.omits_records && prefix.len.max(copy_bytes) < slice.len.min(SHORT_READ_BYTES) {
+            prefix = Prefix::scan(&slice, 1)?;
         }
-        let mut batches = read(&slice, 0, self.copy_bytes)?;
+        if slice.next_offset >= up_to && !prefix.omits_records && slice.len <= prefix.len + LOOKAHEAD_BYTES {
+            return self.prepare_end(slice, &prefix);
+        }
+        if let Ok(first) = BatchHeader::parse(&head)
+            && self.is_inside_compacted(&first)
+            && first.size_in_bytes() <= MAX_DECOMPRESSED_BYTES
+            && self.is_past_first_batch(&read(&slice, 0, first.size_in_bytes())?)
+        {
+            return Some(records_of_header(first.emptied()));
+        }
+        if self.limits.whole_batch {
+            // rskafka would repeat its fetch forever if it got only transaction markers.
+            copy_bytes = copy_bytes.max(prefix.first_data_end.unwrap_or(0));
+        }
+        if !prefix.omits_records || prefix.len + HEADER_LEN >= copy_bytes {
+            self.trailing_run.set(prefix.trailing_run);
+            return Some(file_backed_records(FileSlice { len: prefix.len, ..slice }));
+        }
+        let mut batches = read(&slice, 0, copy_bytes)?;
         batches.truncate(entries(&batches).map(<[u8]>::len).sum());
         Some(Records::Memory(batches))
     }
 
-    /// Removes the empty batches, except one that ends at `up_to`. If no batch has a record for the consumer, keeps
-    /// only the last one and returns the offset after it.
-    pub(super) fn apply(self, batches: &mut Bytes, up_to: i64) -> Option<i64> {
-        let (mut total, mut with_records, mut last) = (0, 0, None);
+    /// Prepares a read that reaches the end offset. The last empty batch stays with the last records, because
+    /// kafka-python up to 2.0.2 fails at a response that has only an empty batch.
+    fn prepare_end(&self, slice: FileSlice, prefix: &Prefix) -> Option<Records> {
+        Some(if slice.len <= prefix.len + HEADER_LEN {
+            file_backed_records(slice)
+        } else if prefix.first_data_end.is_some_and(|end| end < prefix.len) {
+            file_backed_records(FileSlice { len: prefix.len_without_last, ..slice })
+        } else if self.limits.whole_batch || slice.len <= self.limits.in_memory {
+            Records::Memory(read(&slice, 0, slice.len)?)
+        } else {
+            Records::NONE
+        })
+    }
+
+    /// Removes the empty batches, except one that ends at `up_to`. If no batch has a record for the consumer,
+    /// returns the last one, emptied, instead.
+    pub(super) fn apply(&self, batches: &mut Bytes, up_to: i64) -> Option<BatchHeader> {
+        let (mut total, mut with_records, mut last, mut last_with_records) = (0, 0, None, None);
         for entry in entries(batches) {
             total += entry.len();
-            with_records += usize::from(!is_empty_batch(entry));
             last = Some(entry);
+            if !is_empty_batch(entry) {
+                with_records += 1;
+                last_with_records = last;
+            }
         }
         // Damaged framing must not look like a gap in the log.
         let last = last.filter(|_| total == batches.len())?;
-        if with_records == 0 || (with_records == 1 && self.is_past_first_batch(batches)) {
-            let next_offset = BatchHeader::parse(last).ok()?.next_offset();
-            *batches = Bytes::copy_from_slice(last);
-            return Some(next_offset);
+        let has_more = || BatchHeader::parse(last).is_ok_and(|last| last.next_offset() < up_to);
+        if with_records == 0 || (with_records == 1 && has_more() && self.is_past_first_batch(batches)) {
+            return Some(BatchHeader::parse(last).ok()?.emptied());
+        }
+        if let Some(last) = empty_header(last)
+            && let Some(Ok(before)) = last_with_records.map(BatchHeader::parse)
+            && !before.is_message()
+        {
+            self.trailing_run.set(Some((before.next_offset(), last)));
         }
         let is_kept = |entry: &&[u8]| empty_header(entry).is_none_or(|it| it.next_offset() >= up_to);
         let len = entries(batches).filter(is_kept).map(<[u8]>::len).sum();
@@ -76,12 +122,12 @@ impl Filter {
     }
 
     /// Returns whether the read starts inside a batch that has lost some of its records.
-    fn is_inside_compacted(self, header: &BatchHeader) -> bool {
+    fn is_inside_compacted(&self, header: &BatchHeader) -> bool {
         header.base_offset < self.offset && (1..=header.last_offset_delta).contains(&header.record_count)
     }
 
     /// Returns whether the first batch has records, but only before the read's offset.
-    fn is_past_first_batch(self, batches: &[u8]) -> bool {
+    fn is_past_first_batch(&self, batches: &[u8]) -> bool {
         let is_past = |batch: Batch<'_>| {
             batch.verify_crc().and_then(|()| batch.records(MAX_DECOMPRESSED_BYTES)).is_ok_and(|records| {
                 records.iter().all(|record| record.is_ok_and(|record| record.offset < self.offset))
@@ -119,21 +165,53 @@ fn entries(mut bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
     })
 }
 
-/// Returns the size of the batches before the first one that has the size of an empty batch.
-fn bytes_before_empty_batch(slice: &FileSlice) -> Option<usize> {
-    let (mut position, mut buffer) = (0, Bytes::new());
-    while position < slice.len {
-        if buffer.len() < PREFIX_LEN {
-            buffer = read(slice, position, SCAN_BYTES)?;
+/// The leading batches of a read that can be sent from the file.
+#[derive(Default)]
+struct Prefix {
+    /// Size in bytes. The last batch has records.
+    len: usize,
+    /// Size in bytes up to the previous batch with records.
+    len_without_last: usize,
+    /// Whether the read has more records after the prefix.
+    omits_records: bool,
+    /// The position after the read's first batch with records other than transaction markers.
+    first_data_end: Option<usize>,
+    /// The first offset and the last batch of the run after the prefix, unless records follow it.
+    trailing_run: Option<(i64, BatchHeader)>,
+}
+
+impl Prefix {
+    /// Finds the longest prefix that has at most `max_run` empty batches in a row.
+    fn scan(slice: &FileSlice, max_run: usize) -> Option<Prefix> {
+        let mut prefix = Prefix::default();
+        let (mut position, mut buffer, mut run, mut run_start) = (0, Bytes::new(), 0, None);
+        while position < slice.len.min(prefix.len + LOOKAHEAD_BYTES)
+            && !(prefix.omits_records && prefix.first_data_end.is_some())
+        {
+            if buffer.len() < HEADER_LEN {
+                buffer = read(slice, position, SCAN_BYTES)?;
+            }
+            let len = entry_len(&buffer).ok()?;
+            position += len;
+            let empty = buffer.get(..len).and_then(empty_header);
+            prefix.trailing_run = run_start.zip(empty);
+            if empty.is_some() {
+                run += 1;
+            } else {
+                let header = BatchHeader::parse(&buffer).ok().filter(|header| !header.is_message());
+                if !header.is_some_and(|header| header.is_control()) {
+                    prefix.first_data_end.get_or_insert(position);
+                }
+                prefix.omits_records |= run > max_run;
+                if !prefix.omits_records {
+                    prefix.len_without_last = std::mem::replace(&mut prefix.len, position);
+                }
+                (run, run_start) = (0, header.map(|header| header.next_offset()));
+            }
+            buffer.advance(len.min(buffer.len()));
         }
-        let len = entry_len(&buffer).ok()?;
-        if len == HEADER_LEN {
-            break;
-        }
-        position += len;
-        buffer.advance(len.min(buffer.len()));
+        (position <= slice.len).then_some(prefix)
     }
-    (position <= slice.len).then_some(position)
 }
 
 /// Reads up to `len` bytes at `position` in `slice`.

@@ -9,7 +9,7 @@ use milena_records::BatchHeader;
 const MAX_RUNS: usize = 64;
 
 /// The leader epoch and the log's number of rewrites. An offset without a record gets one only if they change.
-type LogVersion = (i32, u64);
+pub(super) type LogVersion = (i32, u64);
 
 /// The known runs of one partition.
 #[derive(Default)]

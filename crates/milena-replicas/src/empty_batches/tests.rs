@@ -5,9 +5,10 @@ use milena_storage::{Log, LogStart, OpenMode};
 use tempfile::TempDir;
 
 use super::*;
-use crate::{Reach, testing::leads_in};
+use crate::{MOST_IN_MEMORY, Reach, testing::leads_in};
 
-const LIMITS: ReadLimits = ReadLimits { max_bytes: 1 << 20, whole_batch: true, in_memory: 0 };
+const LIMITS: ReadLimits = ReadLimits { max_bytes: 1 << 20, whole_batch: true, in_memory: MOST_IN_MEMORY };
+const NO_MEMORY: ReadLimits = ReadLimits { in_memory: 0, ..LIMITS };
 
 /// Returns a replica with a record at offset 0, followed by `shape`.
 fn log_of(shape: &str) -> (TempDir, Partition) {
@@ -18,14 +19,17 @@ fn log_of(shape: &str) -> (TempDir, Partition) {
 }
 
 /// Appends a small record for `r`, a large one for `R`, an empty batch for `-`, and a large batch that has lost its
-/// second record for `C`. `|` starts a segment.
+/// second record for `C`. `m` is a control batch, and `|` starts a segment.
 fn append(replica: &Partition, shape: &str) {
     replica.with_log(|log| {
         for kind in shape.chars() {
             let offset = log.log_end_offset();
             let mut builder = BatchBuilder::new(offset).leader_epoch(5);
-            let value = vec![0; if kind.is_uppercase() { 5000 } else { 1 }];
-            builder.append(0, None, Some(&value), &[]).unwrap();
+            if kind == 'm' {
+                builder = builder.control();
+            }
+            let value = vec![0; if kind.is_uppercase() { 5000 } else { 6 }];
+            builder.append(0, Some(&[0, 0, 0, 1]), Some(&value), &[]).unwrap();
             let mut batch = builder.build().unwrap().to_vec();
             let header = BatchHeader::parse(&batch).unwrap();
             match kind {
@@ -68,7 +72,11 @@ fn batches(found: &Fetched) -> Vec<(i64, i32)> {
 }
 
 fn fetch(replica: &Partition, from: FetchFrom) -> Fetched {
-    replica.fetch_for_consumer(from, LIMITS, &mut SkipBudget::default()).unwrap()
+    fetch_within(replica, from, LIMITS)
+}
+
+fn fetch_within(replica: &Partition, from: FetchFrom, limits: ReadLimits) -> Fetched {
+    replica.fetch_for_consumer(from, limits, &mut SkipBudget::default()).unwrap()
 }
 
 #[test]
@@ -78,15 +86,18 @@ fn every_fetch_starts_with_the_next_record() {
         let end = replica.reader().log_end_offset();
         let has_record =
             |offset: &i64| batches(&replica.fetch(at(*offset), LIMITS).unwrap())[0] == (*offset, 1);
-        for (max_bytes, memory_bytes) in
-            [(1, usize::MAX), (6000, 6000), (1 << 20, 6000), (1 << 20, usize::MAX)]
+        for (max_bytes, in_memory) in
+            [(1, 0), (6000, 6000), (1 << 20, 0), (1 << 20, 6000), (1 << 20, MOST_IN_MEMORY)]
         {
             for offset in 0..end {
-                let mut budget = SkipBudget { memory_bytes, ..SkipBudget::default() };
-                let found =
-                    replica.fetch_for_consumer(at(offset), ReadLimits { max_bytes, ..LIMITS }, &mut budget);
-                let mut got = batches(&found.unwrap());
+                let limits = ReadLimits { max_bytes, in_memory, ..LIMITS };
+                let mut got = batches(&fetch_within(&replica, at(offset), limits));
                 got.retain(|(base, _)| *base >= offset);
+                if in_memory < MOST_IN_MEMORY {
+                    let between = got.windows(3).filter(|it| [it[0].1, it[1].1, it[2].1] == [1, 0, 1]);
+                    let single: Vec<_> = between.map(|it| it[1]).collect();
+                    got.retain(|batch| !single.contains(batch));
+                }
                 let rest: Vec<_> =
                     (offset..end).filter(has_record).map(|it| (it, 1)).chain([(end - 1, 0)]).collect();
                 assert!(
@@ -108,7 +119,77 @@ fn empty_batches_do_not_shorten_a_response() {
 fn records_before_the_last_batch_of_a_segment_are_not_copied() {
     let (_dir, replica) = log_of("RR-|RR");
     for offset in [1, 3, 4] {
-        assert!(matches!(fetch(&replica, at(offset)).records, Records::File(_)));
+        assert!(matches!(fetch_within(&replica, at(offset), NO_MEMORY).records, Records::File(_)));
+    }
+}
+
+#[test]
+fn large_reads_around_an_empty_batch_are_not_copied() {
+    let (_dir, replica) = log_of(&format!("{0}-{0}", "R".repeat(60)));
+    for offset in [1, 61] {
+        let found = fetch(&replica, at(offset));
+        assert!(matches!(found.records, Records::File(_)));
+        assert_eq!(batches(&found).len(), 60);
+    }
+}
+
+#[test]
+fn dense_log_is_copied_up_to_the_memory_limit() {
+    let (_dir, replica) = log_of(&"R--".repeat(100));
+    let len = fetch(&replica, at(1)).records.len();
+    assert!((MOST_IN_MEMORY * 9 / 10..=MOST_IN_MEMORY).contains(&len), "{len}");
+}
+
+#[test]
+fn single_empty_batches_do_not_shorten_a_response_without_memory() {
+    let (_dir, replica) = log_of("R-R-R--R");
+    let found = fetch_within(&replica, at(1), NO_MEMORY);
+    assert!(matches!(found.records, Records::File(_)));
+    assert_eq!(batches(&found), [(1, 1), (2, 0), (3, 1), (4, 0), (5, 1)]);
+}
+
+#[test]
+fn response_is_not_shortened_to_a_marker() {
+    let (_dir, replica) = log_of("m--RR");
+    assert_eq!(batches(&fetch_within(&replica, at(1), NO_MEMORY)), [(1, 1), (4, 1)]);
+}
+
+#[test]
+fn fetch_leaves_a_compacted_batch_that_exceeds_the_memory_limit() {
+    let (_dir, replica) = log_of("C|r");
+    assert_eq!(batches(&fetch_within(&replica, at(2), NO_MEMORY)), [(3, 1)]);
+    assert_eq!(batches(&fetch_within(&replica, at(1), NO_MEMORY)), [(1, 1)]);
+}
+
+#[test]
+fn last_empty_batch_stays_with_the_last_records() {
+    let (_dir, replica) = log_of("RC--");
+    assert_eq!(batches(&fetch_within(&replica, at(1), NO_MEMORY)), [(1, 1)]);
+    for offset in [2, 3] {
+        assert_eq!(batches(&fetch_within(&replica, at(offset), NO_MEMORY)), [(2, 1), (5, 0)]);
+    }
+    assert!(fetch_within(&replica, at(2), ReadLimits { whole_batch: false, ..NO_MEMORY }).records.is_empty());
+}
+
+#[test]
+fn known_run_is_not_read_again() {
+    let (dir, replica) = log_of("-|r");
+    assert_eq!(batches(&fetch(&replica, at(1))), [(2, 1)]);
+    std::fs::write(dir.path().join("a-0/00000000000000000000.log"), [0xff; 200]).unwrap();
+    assert_eq!(batches(&fetch(&replica, at(1))), [(2, 1)]);
+    assert!(replica.fetch(at(1), LIMITS).is_err());
+}
+
+#[test]
+fn read_reports_the_run_after_its_last_record() {
+    let (_dir, replica) = log_of("R--|r");
+    for limits in [LIMITS, NO_MEMORY] {
+        let filter = Filter::new(1, limits);
+        let found = replica.read_batches(at(1), limits, Some(&filter)).unwrap();
+        if let Records::Memory(mut batches) = found.records {
+            filter.apply(&mut batches, found.end);
+        }
+        assert_eq!(filter.trailing_run.get().map(|(start, last)| start..last.next_offset()), Some(2..4));
     }
 }
 
@@ -116,7 +197,7 @@ fn records_before_the_last_batch_of_a_segment_are_not_copied() {
 fn repeated_fetches_cross_a_run_that_exceeds_their_budget() {
     let (_dir, replica) = log_of("-|-|-|-|-|-|r");
     let fetch = || {
-        let mut budget = SkipBudget { reads: 0, ..SkipBudget::default() };
+        let mut budget = SkipBudget { reads: 0 };
         batches(&replica.fetch_for_consumer(at(1), LIMITS, &mut budget).unwrap())
     };
     assert_eq!([fetch(), fetch(), fetch()], [[(3, 0)], [(5, 0)], [(7, 1)]]);

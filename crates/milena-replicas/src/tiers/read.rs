@@ -29,7 +29,7 @@ impl Partition {
         &self,
         mut from: FetchFrom,
         limits: ReadLimits,
-        filter: Option<Filter>,
+        filter: Option<&Filter>,
         from_disk: impl Fn(FetchFrom) -> Result<Fetched, PartitionError>,
     ) -> Result<Fetched, PartitionError> {
         let Some(archived) = self.archived() else {

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use kafka_protocol::{ResponseError, messages::FetchRequest};
 use milena_auth::acl::{AclOperation, AclResourceType};
-use milena_net::{Limits, QueuedResponse};
+use milena_net::{Limits, Peer, QueuedResponse};
 use milena_node::{memory, peers::Peers};
 use milena_protocol::FetchResponseData;
 use milena_replicas::{Fetched, MOST_IN_MEMORY, Reach};
@@ -32,8 +32,6 @@ const RACKS: i16 = 11;
 const KAFKA_GO_VERSION: i16 = 10;
 /// Time by which kafka-go's deadline can exceed the wait in its request, which is rounded down.
 const KAFKA_GO_DEADLINE_MARGIN: Duration = Duration::from_millis(2);
-/// Start of the client ID of Milena's mirrors. Early releases send no other sign.
-const MIRROR_CLIENT_ID: &str = "milena-mirror-";
 
 /// Maximum record bytes that a response reads into memory while the memory budget for responses is full.
 const LOW_MEMORY_RESPONSE_BYTES: usize = 16 * 1024;
@@ -151,6 +149,12 @@ async fn reserve_memory<'a>(limits: &'a Limits, params: &mut FetchParams) -> Opt
     Some(reserved)
 }
 
+/// Returns whether the client is Milena's own, or another broker. A mirror's lookups have no other sign, because
+/// users can choose its client ID.
+fn may_be_mirror(peer: &Peer) -> bool {
+    peer.member.get().is_some() || peer.software.lock().as_ref().is_some_and(|(name, _)| name == "milena")
+}
+
 /// Returns whether the request looks like kafka-go's. That client starts again at offset 1 if it gets only a batch
 /// without records before its wait has ended.
 fn may_be_kafka_go(version: i16, request: &FetchRequest) -> bool {
@@ -178,9 +182,7 @@ fn fetch_params(call: &Call, request: &FetchRequest, quota: Option<&FetchQuota<'
         any_replica.then(|| Nearby::of(&call.node, &call.requester.peer, &request.rack_id)).flatten();
     let permissions = call.permissions.clone();
     let verifies = request.unknown_tagged_fields.contains_key(&milena_admin::VERIFIED_FETCH_TAG);
-    let is_mirror =
-        verifies || call.head.client_id.as_deref().is_some_and(|id| id.starts_with(MIRROR_CLIENT_ID));
-    let empty_batches = if is_mirror {
+    let empty_batches = if verifies || may_be_mirror(call.peer()) {
         EmptyBatches::All
     } else if may_be_kafka_go(call.head.api_version, request) {
         EmptyBatches::AfterRecords

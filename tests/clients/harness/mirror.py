@@ -183,14 +183,16 @@ def deny(source, kind=None, operation=None):
     source.restart()
 
 
-def ask_leader(server, api, version, head, topic, body, client_id="tests"):
+def ask_leader(server, api, version, head, topic, body, as_mirror=False):
     """Sends a one-partition request to each broker until one succeeds.
 
     Returns the response bytes after the partition's error code, or None if all brokers fail.
     """
     request = head + struct.pack(">i", 1) + wire.string(topic) + struct.pack(">i", 1) + body
     for address in server.bootstrap.split(","):
-        with contextlib.suppress(OSError), wire.Connection(address, client_id) as connection:
+        with contextlib.suppress(OSError), wire.Connection(address) as connection:
+            if as_mirror:
+                connection.name_software("milena")
             # Skips the throttle time, the topic name and the partition index.
             answer = connection.ask(api, version, request)[4 + 4 + 2 + len(topic) + 4 + 4 :]
             if answer[:2] == b"\0\0":
@@ -215,7 +217,7 @@ def batches(server, topic, partition=0):
     while start < end:
         body = struct.pack(">iqi", partition, start, 1 << 20)
         # Only mirrors get the batches without records.
-        answer = wait.until(lambda body=body: ask_leader(server, FETCH, 4, head, topic, body, "milena-mirror-tests"), "records")
+        answer = wait.until(lambda body=body: ask_leader(server, FETCH, 4, head, topic, body, as_mirror=True), "records")
         (aborted,) = struct.unpack_from(">i", answer, 16)
         data = answer[24 + 16 * max(aborted, 0) :]
         while len(data) >= 27 and len(data) >= (size := 12 + struct.unpack_from(">i", data, 8)[0]):

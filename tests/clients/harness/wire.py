@@ -110,6 +110,10 @@ class Connection:
         except TimeoutError:
             return False
 
+    def name_software(self, name):
+        """Sends ApiVersions version 3. The first byte ends its flexible header."""
+        self.ask(API_VERSIONS, 3, bytes([0, len(name) + 1]) + name.encode() + b"\x021\0")
+
     def init_producer_id(self):
         """Returns a new (producer ID, epoch)."""
 

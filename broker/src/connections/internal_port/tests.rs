@@ -1,5 +1,6 @@
 use bytes::BufMut as _;
 use futures::future::join_all;
+use kafka_protocol::messages::{FetchRequest, fetch_request::FetchTopic};
 use milena_control::{cluster::BrokerInfo, embedded::Embedded};
 use milena_crds::partition::Generation;
 use milena_internal::{
@@ -10,9 +11,11 @@ use milena_node::peers::{
     serve_first_release,
     wire::{Hello, PartitionRequest, RequestFrame},
 };
+use milena_protocol::client::records_from;
+use milena_records::BatchHeader;
 use milena_replicas::{
     Partition,
-    testing::{TEST_TIMEOUT, leads, until},
+    testing::{TEST_TIMEOUT, leads, leads_in, one_record, until},
 };
 use milena_replication::{Source, Successor};
 use milena_test_support::skip::skip_without_loopback_range;
@@ -199,6 +202,27 @@ async fn the_operator_asks_with_the_key_that_the_lease_names() {
     let next = KeyPair::generate().unwrap().public();
     fixture.register(0, BrokerInfo { operator: Some(next), ..info(Some((1, fixture.keys[0].public()))) });
     assert!(hear(operator, &[]).await.is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mirror_on_another_broker_gets_batches_without_records() {
+    let (fixture, folder) = (Fixture::new().await, tempfile::tempdir().unwrap());
+    let partition = Arc::new(leads_in(folder.path(), 0));
+    let header = BatchHeader::parse(&one_record()).unwrap().emptied();
+    let empty = BatchHeader { base_offset: 1, partition_leader_epoch: 5, ..header }.to_bytes();
+    partition.with_log(|log| log.append_as_follower(&empty, 0).unwrap());
+    partition.write_coordinator_batch(&one_record()).unwrap();
+    testing::host(&fixture.broker.peers, &partition);
+    let other = testing::broker_of(&fixture.cluster, 1, &folder.path().join("other"), &fixture.keys[1]);
+    let topic = FetchTopic::default()
+        .with_topic_id(partition.topic_id)
+        .with_partitions(vec![records_from(0, 1, 1000)]);
+    let request = FetchRequest::default().with_topics(vec![topic]);
+    let response = other.peers.ask(0, 13, &request, TEST_TIMEOUT).await.unwrap();
+    assert!(
+        response.responses[0].partitions[0].records.as_ref().unwrap().starts_with(&empty),
+        "{response:?}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -142,9 +142,7 @@ impl<'a> Log<'a> {
             Log::Source(_, place) | Log::Peer(_, place) => place,
         };
         let partition = records_from(place.index, offsets.start, READ_BYTES);
-        // With this tag, Milena includes the batches without records, whatever the client ID is.
-        let request = fetch_request([(place.topic, partition)], READ_BYTES)
-            .with_unknown_tagged_field(milena_admin::VERIFIED_FETCH_TAG, Bytes::new());
+        let request = fetch_request([(place.topic, partition)], READ_BYTES);
         let mut response = self.ask(&request, FETCH_VERSION).await?;
         // The source withholds records while the mirror is over its quota.
         while response.responses.is_empty() && response.throttle_time_ms > 0 {

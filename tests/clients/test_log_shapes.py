@@ -1,5 +1,9 @@
 """Every library reads every shape of log, although compaction, restores and repairs leave batches without records."""
 
+import concurrent.futures
+import re
+import urllib.request
+
 import pytest
 
 from harness import clients, segment, shares, wait
@@ -22,6 +26,8 @@ SHOW_MARKERS = ("kafka-go", "kafka-python 2.0.2", "kafka-python 1.4.7")
 SHOW_ABORTED = (*SHOW_MARKERS, "kafka-python 1.3.5", "PyKafka")
 # This library fails if there is no record at its fetch offset, whatever the broker sends.
 NEEDS_EVERY_OFFSET = "kafka-python 1.3.5"
+# These libraries fail at a response that has only a batch without records.
+NEED_A_RECORD = ("kafka-python 2.0.2", "kafka-python 1.4.7")
 MIRROR_MAKER = """
 clusters = source, target
 source.bootstrap.servers = {source}
@@ -93,14 +99,18 @@ def test_command_line_reads_the_stored_records(shapes, shape):
 def test_share_group_gets_the_stored_records(shapes, shape):
     log, acquired = getattr(shapes, shape), []
     member, wanted = shares.Member(log.queue.begin()), [offset for offset, _ in visible(log, aborted=True)]
-    while wanted[-1] not in acquired:
-        acquired += [offset for first, last, _ in member.fetch() for offset in range(first, last + 1)]
+
+    def has_last():
+        acquired.extend(offset for first, last, _ in member.poll() for offset in range(first, last + 1))
+        return wanted[-1] in acquired
+
+    wait.until(has_last, "the last record", every=0)
     assert [offset for offset in acquired if offset in wanted] == wanted
     assert not set(acquired) & set(log.empty_offsets())
 
 
 @pytest.mark.long
-def test_mirror_copies_the_batches_without_records(shapes):
+def test_mirror_with_its_own_client_id_copies_the_batches_without_records(shapes):
     assert shapes.mirrored.empty_offsets() == shapes.compacted.empty_offsets() != []
 
 
@@ -117,6 +127,46 @@ def test_mirror_maker_copies_the_stored_records(shapes, own_broker, admin_of, tm
     finally:
         mirror.kill()
     assert [one.value for one in copies] == [value for _, value in wanted]
+
+
+def count_fetches(port):
+    with urllib.request.urlopen(f"http://127.0.0.1:{port}/metrics", timeout=wait.PATIENCE) as response:
+        counts = re.findall(r'^milena_requests_total{.*api="Fetch".*} (.+)$', response.read().decode(), re.MULTILINE)
+    return sum(map(float, counts))
+
+
+def endings():
+    for client in LIBRARIES:
+        for ending in ("last-skipped", "all-skipped", "all-deleted"):
+            fails = client.name == NEEDS_EVERY_OFFSET and ending != "all-deleted"
+            fails |= client.name in NEED_A_RECORD and ending == "all-skipped"
+            mark = pytest.mark.xfail(fails, raises=ClientError, strict=True, reason="needs a record at its offset")
+            yield pytest.param(client, ending, id=f"{client.name.replace(' ', '-')}-{ending}", marks=mark)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("client", "ending"), list(endings()))
+def test_library_waits_at_an_end_without_records(start_broker, client, ending):
+    port = wait.free_ports()
+    server = start_broker(arguments=["--http-listen", f"127.0.0.1:{port}"])
+    log = Log(server, "orders").create()
+    for _ in range(3 if ending == "last-skipped" else 1):
+        log.write(first=b"first", second=b"second")
+    if ending == "all-deleted":
+        Commands(server)("topics delete-records", log.topic, "--all", "--yes")
+    else:
+        log.skip_batch(0, -1)
+    count = len(visible(log)) + 1
+    assert count == (5 if ending == "last-skipped" else 1)
+    before = count_fetches(port)
+    try:
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            read = pool.submit(client.consume, server.bootstrap, log.topic, count=count)
+            wait.until(lambda: read.done() or count_fetches(port) >= before + 3, "fetches at the end")
+            log.write(key=b"new")
+            assert contents(read.result(), "offset", "value") == visible(log)
+    finally:
+        client.close(server.bootstrap)
 
 
 @pytest.mark.long

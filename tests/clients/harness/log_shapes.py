@@ -103,6 +103,9 @@ def compact_history(log):
         if number != 2:
             # One segment stays large enough to be sent from its file.
             log.write(**{f"kept{number}": b"kept" * (70_000 if number == 1 else 1)}, hot=OLD)
+        if number == 1:
+            # Only batches without records follow this marker in its segment.
+            log.transact("closing", b"committed")
         for _ in range(number):
             log.write(hot=OLD)
     log.write(hot=b"newest")
@@ -179,7 +182,7 @@ class Shapes(contextlib.ExitStack):
     @functools.cached_property
     def mirrored(self):
         source = self.compacted
-        mirror = self.enter_context(Mirroring(source.server, topics=[source.topic]))
+        mirror = self.enter_context(Mirroring(source.server, client={"client.id": "own"}, topics=[source.topic]))
         mirror.has(source.server, source.topic)
         return Log(mirror, source.topic)
 

@@ -42,8 +42,11 @@ impl Model {
         }
     }
 
-    /// Replaces each replica on a `lost` broker if its copy fits.
+    /// Replaces each replica on a `lost` broker if there is a replica to copy from, and the copy fits.
     pub(super) fn replace_lost(&mut self, partition: &mut Partition, lost: &BTreeSet<i32>) {
+        if partition.replicas.iter().all(|id| lost.contains(id)) {
+            return;
+        }
         for position in 0..partition.replicas.len() {
             if let Some(from) = partition.replicas.get(position).copied().filter(|id| lost.contains(id))
                 && let Some(to) =

@@ -11,7 +11,8 @@ use crate::moves::reassign;
 use crate::placement::{Availability, Move, signed};
 use crate::writes::Writes;
 
-/// Maximum number of concurrent reassignments.
+/// Maximum number of concurrent reassignments. Partitions without a leader count separately, because they copy
+/// nothing and may never finish. They still start, so that an unclean election can choose a new replica.
 const MAX_RUNNING: usize = 8;
 /// Maximum number of moves that start at once. Moves that only change the order of replicas are not limited
 /// by [`MAX_RUNNING`], but an election would wait for their writes.
@@ -65,7 +66,8 @@ impl Queue {
         departures: &mut Departures,
         writes: &mut Writes<'_>,
     ) {
-        let mut running = view.chunks.totals().moving;
+        let mut leaderless = view.chunks.reassigning().values().filter(|it| it.leader.is_none()).count();
+        let mut running = view.chunks.totals().moving.saturating_sub(leaderless);
         let mut next = 0;
         while let Some(planned) = self.moves.get(next).filter(|_| next < MAX_BATCH) {
             let (key, partition) = (key(planned), &planned.partition);
@@ -83,11 +85,20 @@ impl Queue {
                 self.moves.remove(next);
                 continue;
             }
+            let is_drained = partition.donors().any(|id| view.cluster.is_leaving(id));
+            let must_wait = if state.is_reassigning() { !is_drained } else { leaderless >= MAX_RUNNING };
+            if state.leader.is_none() && must_wait {
+                // The move could hold up the queue forever. A drain plans it again.
+                self.moves.remove(next);
+                continue;
+            }
             next += 1;
             if state.is_reassigning() {
-                if !partition.donors().any(|id| view.cluster.is_leaving(id)) {
+                if must_wait {
                     continue;
                 }
+            } else if state.leader.is_none() {
+                leaderless += 1;
             } else if partition.receivers().next().is_some() {
                 if running >= MAX_RUNNING {
                     return;

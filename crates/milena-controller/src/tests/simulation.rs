@@ -293,6 +293,26 @@ fn drain_of_a_lost_broker_makes_the_moves_that_fit() {
 }
 
 #[test]
+fn partitions_without_a_leader_do_not_stall_a_drain() {
+    for (volume, leaderless_moves) in [(100 * GIB, 0), (200 * GIB, 8)] {
+        let mut sim = mostly_full(3);
+        sim.volume = volume;
+        sim.create("single", 72, 1, 10);
+        sim.create("tiny", 8, 3, 10);
+        sim.settle();
+        sim.world.kill(0);
+        sim.change(|cluster| cluster.leaving = [0].into());
+        sim.wait(3);
+        assert!(sim.world.states("tiny").iter().all(|it| it.isr.len() == 3 && !it.replicas.contains(&0)));
+        assert_eq!(sim.world.controller.summary().moving, leaderless_moves);
+        sim.volume *= 2;
+        sim.start(0);
+        sim.wait(2);
+        assert_eq!(sim.world.controller.chunks.in_use(0), 0);
+    }
+}
+
+#[test]
 fn drain_stops_if_logs_outgrow_its_plan() {
     let mut sim = mostly_full(3);
     sim.volume = 150 * GIB;

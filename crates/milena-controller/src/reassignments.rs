@@ -34,9 +34,8 @@ const BUSY_INTERVAL: SignedDuration = SignedDuration::from_secs(10);
 const IDLE_INTERVAL: SignedDuration = SignedDuration::from_secs(60);
 /// Time during which load balancing does not return a replica to the broker that a job took it from.
 const NO_RETURN: SignedDuration = SignedDuration::from_hours(24);
-/// Time after which a drained broker that is down counts as lost. A blocked drain notices that within
-/// [`BUSY_INTERVAL`].
-const RESTART_TIME: SignedDuration = SignedDuration::from_secs(20);
+/// Time after which a drained broker that is down counts as lost.
+const RESTART_TIME: SignedDuration = SignedDuration::from_secs(30);
 /// The values of the annotation that requests a rebalance.
 const PREVIEW: &str = "preview";
 const START: &str = "start";
@@ -152,7 +151,7 @@ impl Reassignments {
             if queue.is_empty() {
                 job.phase = match (queue.is_outdated, job.basis.scope.drain) {
                     (true, _) => Phase::Waiting(writes.now),
-                    (false, true) => Phase::waiting(writes.now, BUSY_INTERVAL),
+                    (false, true) => Phase::waiting(writes.now, self.drain_retry_delay(writes.now)),
                     (false, false) => Phase::Done,
                 };
             }
@@ -161,6 +160,12 @@ impl Reassignments {
             self.to_repair.clear();
         }
         self.job = Some(job);
+    }
+
+    /// Returns the time until a drain is planned again, which is no later than when a broker counts as lost.
+    fn drain_retry_delay(&self, now: Timestamp) -> SignedDuration {
+        let remaining = self.dead_since.values().map(|time| RESTART_TIME - now.duration_since(*time));
+        remaining.filter(SignedDuration::is_positive).fold(BUSY_INTERVAL, Ord::min)
     }
 
     /// Takes a job as far toward [`Phase::Moving`] as it can get now.

@@ -275,13 +275,16 @@ fn drain_of_a_lost_broker_makes_the_moves_that_fit() {
     for _ in 0..2 {
         sim.world.kill(0);
         sim.settle();
-        sim.world.now += Duration::from_secs(12);
+        sim.world.now += Duration::from_secs(27);
         assert_eq!(sim.settle(), 0, "a restart must move nothing");
         sim.start(0);
         assert_eq!(sim.wait(1), 0);
     }
     sim.world.kill(0);
-    sim.wait(3);
+    for seconds in [0, 27, 3] {
+        sim.world.now += Duration::from_secs(seconds);
+        sim.settle();
+    }
     assert!(matches!(hosted(&sim, 0), [1..20, 0, 4]), "{:?}", hosted(&sim, 0));
     assert_eq!(hosted(&sim, 1), [20, 4, 4]);
     assert!(sim.bytes()[&3] > 82 * GIB && sim.world.controller.drain_shortfall().is_some());

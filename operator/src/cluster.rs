@@ -226,8 +226,6 @@ async fn reconcile(
 
     Steps { handle, context, observed: &observed, saved, findings }.run().await;
     handle.wake_pod_labels.notify_one();
-    let withdrawn = |message| Invalid { reason: Reason::BrokersNotReady, message };
-    findings.failures.problems.extend(handle.state().brokers.label_errors().map(withdrawn));
 
     // Poll, because the cause of a refusal may be something that is not watched, such as an admission policy.
     findings.check_again_in(findings.failures.problems.first().map(|_| POLL_INTERVAL));

@@ -185,6 +185,9 @@ def test_ready_names_a_broker_that_a_pod_webhook_keeps_withdrawn(demo):
         until(is_webhook_failing, "the webhook", every=0.5)
     message = demo.wait_for_reason("kc/demo", "BrokersNotReady")
     assert "broker 0 stays withdrawn" in message and webhook["name"] in message
+    demo.report_pods("demo", 2, ready=2)
+    assert demo.wait_for_reason("kc/demo", "Scaling").startswith("2 of 3 brokers have a pod; broker 0 stays withdrawn")
+    demo.report_pods("demo", 3, ready=3)
     demo.kubectl("delete", kind, "pods")
     wait_for_routes(demo, BROKERS)
     demo.wait_for_reason("kc/demo", "Ready")

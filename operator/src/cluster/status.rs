@@ -118,6 +118,13 @@ pub async fn report(
             (verdict.reason, verdict.is_normal) = (Reason::PodsRefused, false);
         }
     }
+    for message in handle.state().brokers.label_errors() {
+        if verdict.ready {
+            verdict = Readiness { ready: false, is_normal: false, reason: Reason::BrokersNotReady, message };
+        } else {
+            verdict.message = format!("{}; {message}", verdict.message);
+        }
+    }
     let apart =
         shared.map(|message| FalseCondition { type_: BROKERS_APART, reason: Reason::SharedNode, message });
     let notes = findings.notes.iter().cloned().chain(apart);

@@ -90,6 +90,8 @@ fn reassignment_to_another_replication_factor_pins_nothing() {
             world.step();
             interrupt(&mut world);
             settle(&mut world);
+            request_moves(&mut world, "a", &all);
+            settle(&mut world);
             assert_eq!((pins(&world, "a"), replicas(&world, "a")), (None, vec![target.clone(); 12]));
             set_brokers(&mut world, 4, &[]);
             world.start(3, true);
@@ -108,11 +110,26 @@ fn only_partitions_that_move_with_their_replication_factor_are_pinned() {
     request_moves(&mut world, "a", &[(0, &[0, 1, 2]), (1, &[before[1][1], before[1][0]]), (2, &before[2])]);
     settle(&mut world);
     assert_eq!(pins(&world, "a"), Some("1"));
-    request_moves(&mut world, "a", &[(0, &[0, 1, 2])]);
+    request_moves(&mut world, "a", &[(0, &[2, 1, 0])]);
     settle(&mut world);
     request_moves(&mut world, "a", &[(1, &[0, 1, 2])]);
     settle(&mut world);
     assert_eq!(pins(&world, "a"), Some("0-1"));
+}
+
+#[test]
+fn move_that_completes_during_an_operator_failover_is_pinned() {
+    let mut world = World::new(3);
+    create(&mut world, "a", 1, 2);
+    let before = replicas(&world, "a").remove(0);
+    let target = [before[0], 3 - before[0] - before[1]];
+    request_moves(&mut world, "a", &[(0, &target)]);
+    world.step();
+    while lead(&mut world) {}
+    assert_eq!((pins(&world, "a"), replicas(&world, "a")), (None, vec![target.to_vec()]));
+    world.restart_controller();
+    settle(&mut world);
+    assert_eq!(pins(&world, "a"), Some("0"));
 }
 
 #[test]

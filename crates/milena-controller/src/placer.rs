@@ -12,7 +12,7 @@ use crate::cluster_view::ClusterView;
 use crate::disk_usage::DiskUsage;
 use crate::load_balancing::LoadBalancer;
 use crate::placement::Batches;
-use crate::reassignments::{Reassignments, describe_blocking_pins};
+use crate::reassignments::Reassignments;
 use crate::startup::StartupWait;
 use crate::status::TopicReadiness;
 use crate::writes::Writes;
@@ -98,7 +98,7 @@ impl Placer {
         } else {
             reassignments.advance(view, load_balancer.deadline().is_some(), writes);
             reassignments.update_settled(view);
-            reassignments.pin_advice = describe_blocking_pins(view, &reassignments.settled);
+            reassignments.pin_advice.update(view, &reassignments.settled, writes.now);
             load_balancer.balance(view, reassignments, writes);
         }
         let is_over = view.chunks.totals().moving == 0 && reassignments.replicas_to_move(view) == 0;

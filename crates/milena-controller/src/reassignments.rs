@@ -25,8 +25,9 @@ use crate::placement::{Availability, DrainBlockers, Scope, Search};
 use crate::writes::Writes;
 
 use queue::Queue;
+use status::PinAdvice;
 pub use status::RebalanceStatus;
-pub(crate) use status::{describe_blocking_pins, describe_missing_space};
+pub(crate) use status::describe_missing_space;
 
 /// Interval between polls of disk usage while partitions move, and between plans for a blocked drain.
 const BUSY_INTERVAL: SignedDuration = SignedDuration::from_secs(10);
@@ -50,8 +51,7 @@ pub(crate) struct Reassignments {
     pub(crate) settled: BTreeSet<i32>,
     /// The blockers that the last search found.
     pub(crate) blockers: DrainBlockers,
-    /// The last result of [`describe_blocking_pins`].
-    pub(crate) pin_advice: Option<String>,
+    pub(crate) pin_advice: PinAdvice,
     /// Number of reassignments completed since the last time that none was running or pending.
     pub(crate) moved: usize,
     job: Option<Job>,
@@ -100,7 +100,7 @@ impl Reassignments {
     /// Drops the measurements and the plan, because another operator may have been active since.
     pub(crate) fn reset(&mut self, moved: usize) {
         (self.usage, self.blockers, self.job, self.dead_since) = Default::default();
-        self.moved = moved;
+        (self.moved, self.pin_advice.next_check) = (moved, None);
     }
 
     /// Remembers new partitions, given as the first of each topic, if they had to avoid a broker.
@@ -245,6 +245,7 @@ impl Reassignments {
         let is_up = |id| self.settled.contains(&id) || view.availability(id) == Availability::Up;
         if queue.is_empty() && !queue.is_outdated && cluster.eligible_brokers().all(is_up) {
             self.settled.extend(&basis.scope.joining);
+            self.pin_advice.new_brokers.extend(&basis.scope.joining);
         }
     }
 
@@ -255,7 +256,7 @@ impl Reassignments {
             Phase::Waiting(until) => Some(until),
             Phase::Measuring | Phase::Moving | Phase::Done => None,
         });
-        job.into_iter().chain(self.usage.deadline()).min()
+        job.into_iter().chain(self.usage.deadline()).chain(self.pin_advice.next_check).min()
     }
 }
 

@@ -2,12 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use k8s_openapi::jiff::Timestamp;
 use milena_crds::balance::Pinned;
+use milena_crds::cluster::KafkaClusterStatus;
 use milena_crds::names;
 use milena_crds::topic::requests::plain;
 use milena_reasons::Reason;
+use milena_reasons::condition_type::REBALANCED;
 
-use super::{Job, PREVIEW, Phase, Reassignments, START, replica_counts};
+use super::{BUSY_INTERVAL, Job, PREVIEW, Phase, Reassignments, START, replica_counts};
+use crate::Controller;
 use crate::cluster_view::ClusterView;
 use crate::disk_usage::MAX_DISK_PERCENT;
 use crate::load_balancing::bytes;
@@ -28,6 +32,18 @@ pub struct RebalanceStatus {
     pub message: String,
     /// The value of the annotation, once the rebalance has finished. The caller must then remove it.
     pub completed: Option<String>,
+}
+
+impl Controller {
+    /// Continues the previous operator's report of pins, if the KafkaCluster's status has one. Call it only
+    /// before the first plan.
+    pub fn resume_pin_advice(&mut self, status: &KafkaClusterStatus) {
+        let is_reported =
+            status.conditions.iter().any(|it| it.type_ == REBALANCED && it.reason == Reason::Uneven.as_str());
+        // The status does not record which brokers are new.
+        let brokers = status.settled_brokers.iter().flatten().filter(|_| is_reported);
+        self.placer.reassignments.pin_advice.new_brokers = brokers.copied().collect();
+    }
 }
 
 impl Reassignments {
@@ -58,7 +74,7 @@ impl Reassignments {
         let annotation = names::REBALANCE;
         let status = |reason, message| Some(RebalanceStatus { reason, message, completed: None });
         let Some(request) = self.request.as_deref() else {
-            return status(Reason::Uneven, self.pin_advice.clone()?);
+            return status(Reason::Uneven, self.pin_advice.message.clone()?);
         };
         if !matches!(plain(request), PREVIEW | START) {
             return status(
@@ -106,9 +122,35 @@ pub(crate) fn describe_missing_space(missing: &BTreeMap<i32, i64>) -> Option<Str
     ))
 }
 
-/// Names the pins that keep a settled broker below its share, both of all replicas and of the pinned topics.
-/// It uses only the stored assignments, so the result outlasts the join and the operator.
-pub(crate) fn describe_blocking_pins(view: &ClusterView<'_>, settled: &BTreeSet<i32>) -> Option<String> {
+/// The report of pins that keep a new broker below its share. Only a join begins it.
+#[derive(Debug, Default)]
+pub(crate) struct PinAdvice {
+    /// The brokers that have joined since the last check that found nothing to report.
+    pub(crate) new_brokers: BTreeSet<i32>,
+    /// The time until which `message` is reused, because a check reads every topic.
+    pub(super) next_check: Option<Timestamp>,
+    message: Option<String>,
+}
+
+impl PinAdvice {
+    pub(crate) fn update(&mut self, view: &ClusterView<'_>, settled: &BTreeSet<i32>, now: Timestamp) {
+        if self.next_check.is_some_and(|time| now < time) {
+            return;
+        }
+        self.message = describe_blocking_pins(view, settled, &self.new_brokers);
+        self.next_check = now.checked_add(BUSY_INTERVAL).ok();
+        if self.message.is_none() {
+            *self = Self::default();
+        }
+    }
+}
+
+/// Names the pins that keep a new broker below its share, both of all replicas and of the pinned topics.
+fn describe_blocking_pins(
+    view: &ClusterView<'_>,
+    settled: &BTreeSet<i32>,
+    new_brokers: &BTreeSet<i32>,
+) -> Option<String> {
     let mut zones: BTreeMap<_, Vec<i32>> = BTreeMap::new();
     for id in view.cluster.eligible_brokers().filter(|id| settled.contains(id)) {
         zones.entry(view.brokers.get(&id).and_then(|it| it.rack.as_ref())).or_default().push(id);
@@ -118,7 +160,7 @@ pub(crate) fn describe_blocking_pins(view: &ClusterView<'_>, settled: &BTreeSet<
     zones.values().find_map(|zone| {
         // Zones get equal parts, so a broker in a large zone has a smaller share.
         let shares = brokers.max(zones.len() * zone.len());
-        let broker = zone.iter().copied().min_by_key(|id| replicas(*id))?;
+        let broker = zone.iter().copied().filter(|id| new_brokers.contains(id)).min_by_key(|id| replicas(*id))?;
         if replicas(broker) >= replica_counts(view).1 / shares {
             return None;
         }

@@ -61,6 +61,7 @@ fn manual_assignments_are_not_rebalanced() {
     world.start(0, true);
     settle(&mut world);
     assert_eq!(counts(&world, &["a"]), [0, 0, 12]);
+    assert_eq!(world.controller.rebalance_status(), None);
     // A new broker receives its share of the unpinned partitions, but the existing brokers are not rebalanced.
     super::paused::annotate(&mut world, "a", names::PINNED, "0-8");
     set_brokers(&mut world, 4, &[]);
@@ -70,6 +71,7 @@ fn manual_assignments_are_not_rebalanced() {
     request_moves(&mut world, "a", &all);
     settle(&mut world);
     assert_eq!(counts(&world, &["a"]), [0, 0, 12, 0]);
+    assert_eq!(world.controller.rebalance_status(), None);
 }
 
 fn pins<'a>(world: &'a World, topic: &str) -> Option<&'a str> {

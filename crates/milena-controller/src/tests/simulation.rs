@@ -7,6 +7,8 @@ mod large_topics;
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
+use milena_crds::cluster::KafkaClusterStatus;
 use milena_crds::moves::Moves;
 use milena_crds::names;
 use milena_reasons::Reason;
@@ -536,15 +538,22 @@ fn pins_are_named_while_they_keep_a_new_broker_below_its_share() {
             sim.settle();
             assert_eq!(sim.world.controller.rebalance_status(), None);
             scale_out(&mut sim, 1);
-            sim.world.restart_controller();
-            sim.settle();
             let status = sim.world.controller.rebalance_status();
             assert_eq!(status.is_some(), blocks, "{zones} {pins}: {status:?}");
             let Some(status) = status else { continue };
             assert!(status.message.starts_with("broker 3 "), "{status:?}");
             assert!(status.message.contains(&format!("including held ({pins}).")), "{status:?}");
-            annotate(&mut sim.world, "held", names::PINNED, "");
+            let (type_, reason) = ("Rebalanced".to_owned(), status.reason.to_string());
+            let conditions = vec![Condition { type_, reason, ..sim.world.condition("held") }];
+            let stored =
+                KafkaClusterStatus { conditions, settled_brokers: Some(sim.brokers()), ..Default::default() };
+            sim.world.restart_controller();
+            sim.world.controller.resume_pin_advice(&stored);
+            sim.world.controller.take_over(0);
             sim.settle();
+            assert_eq!(sim.world.controller.rebalance_status(), Some(status));
+            annotate(&mut sim.world, "held", names::PINNED, "");
+            sim.wait(1);
             assert_eq!(sim.world.controller.rebalance_status(), None);
             sim.world.controller.request_rebalance(Some("start"));
             assert!(sim.settle() > 0);

@@ -179,6 +179,11 @@ impl State {
         self.controller.apply_cluster(self.cluster.as_deref().map(Cluster::from));
         let rebalance = self.cluster.as_ref().and_then(|cluster| cluster.annotations().get(names::REBALANCE));
         self.controller.request_rebalance(rebalance.map(String::as_str));
+        if !self.planned
+            && let Some(status) = self.cluster.as_ref().and_then(|cluster| cluster.status.as_ref())
+        {
+            self.controller.resume_pin_advice(status);
+        }
     }
 
     /// Returns whether a KafkaPartitions object belongs to an earlier cluster of the same name, and is about

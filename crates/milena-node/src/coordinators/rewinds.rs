@@ -129,7 +129,7 @@ impl Rewinds {
             partition: replica.index,
             leader_epoch,
             kept: replica.earliest_offset().map_or(0, |found| found.offset).min(end)..end,
-            origin: Some(Origin { leader: node.id, time_ms: now_ms() }),
+            origin: Some(Origin { leader: node.id, time_ms: now_ms(), was_deposed: false }),
         })
     }
 
@@ -194,6 +194,9 @@ impl Rewind {
     }
 
     async fn send(&mut self, coordinators: &Coordinators) -> bool {
+        for log in &mut self.logs {
+            log.origin = log.deposed_origin(&coordinators.node.view().image).or(log.origin);
+        }
         let (logs, before) = (&self.logs, self.done.len());
         let remaining = self.remaining(&coordinators.node).into_iter();
         let requests: Vec<_> = remaining

@@ -7,7 +7,7 @@ use futures::future::join_all;
 use kafka_protocol::messages::ListGroupsRequest;
 use milena_control::cluster::ClusterImage;
 use milena_coordinators::{RecoveredLogs, groups::Response};
-use milena_crds::names::SHARE_STATE_TOPIC;
+use milena_crds::{names::SHARE_STATE_TOPIC, partition::PartitionState};
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 use tracing::warn;
@@ -41,15 +41,26 @@ pub(super) struct RecoveredLog {
 pub(super) struct Origin {
     pub leader: i32,
     pub time_ms: i64,
+    /// Whether the broker has seen that it was deposed. It may have rejoined the ISR since.
+    pub was_deposed: bool,
+}
+
+impl Origin {
+    /// Returns this origin if it was replaced after `leader_epoch` and dropped out of the ISR. A handover or a
+    /// reassignment does not count, because it does not delay the rewind.
+    fn if_deposed(self, leader_epoch: i32, state: &PartitionState) -> Option<Origin> {
+        let has_successor = state.leader.is_some() && state.leader_epoch > leader_epoch;
+        let is_out_of_sync = state.replicas.contains(&self.leader) && state.in_isr(self.leader).is_none();
+        let was_deposed = self.was_deposed || (has_successor && is_out_of_sync);
+        was_deposed.then_some(Origin { was_deposed, ..self })
+    }
 }
 
 impl RecoveredLog {
-    /// Returns the origin if another broker leads by now. Groups may then have consumed that broker's records for
-    /// any length of time.
-    fn deposed_origin(&self, image: &ClusterImage) -> Option<Origin> {
+    /// Returns the origin if it was deposed. Groups may then have consumed new records for any length of time.
+    pub fn deposed_origin(&self, image: &ClusterImage) -> Option<Origin> {
         let state = image.topic_by_id(self.topic_id)?.partition(self.partition)?;
-        let leader = state.leader.filter(|_| state.leader_epoch > self.leader_epoch)?;
-        self.origin.filter(|origin| origin.leader != leader)
+        self.origin?.if_deposed(self.leader_epoch, state)
     }
 }
 
@@ -151,4 +162,26 @@ fn log_rewind(group: &str, topic: &str, partition: i32, from: i64, to: i64) {
         to,
         "rewound a group's offset, because the partition has lost records that the group had consumed"
     );
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_leader_that_fell_out_of_sync_is_deposed() {
+        let state = |replicas: &str, isr: &str| -> PartitionState {
+            format!("replicas={replicas} leader=1 leaderEpoch=4 partitionEpoch=9 isr={isr} elr=")
+                .parse()
+                .unwrap()
+        };
+        let origin = Origin { leader: 0, time_ms: 0, was_deposed: false };
+        let (in_sync, out_of_sync) =
+            (state("0,1", "0.0000000a-0,1.0000000b-0"), state("0,1", "1.0000000b-0"));
+        assert!(origin.if_deposed(3, &in_sync).is_none(), "a handover");
+        assert!(origin.if_deposed(3, &state("1", "1.0000000b-0")).is_none(), "a reassignment");
+        assert!(origin.if_deposed(5, &out_of_sync).is_none(), "a state from before the recovery");
+        let deposed = origin.if_deposed(3, &out_of_sync).unwrap();
+        assert!(deposed.if_deposed(3, &in_sync).is_some(), "a return to the ISR");
+    }
 }

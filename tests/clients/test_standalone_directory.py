@@ -245,6 +245,8 @@ def test_invalid_edits_cannot_be_confirmed(start_broker, has_copies):
     broker.stop()
     for file, old, new, cause in [
         ("kafkatopics/t.yaml", "'-1'", "365d", "retention.ms"),
+        ("kafkatopics/t.yaml", "retention.ms", "retension.ms", "retension.ms"),
+        ("kafkatopics/t.yaml", "retention.ms: .*", "segment.bytes: lots", "segment.bytes"),
         ("kafkatopics/t.yaml", "  config:", "  configs:", "no (such )?field"),
         ("kafkatopics/t.yaml", "  uid: .*\n", "", "metadata.uid"),
         ("kafkatopics/t.yaml", "name: t", "name: u", "metadata.name .*differs"),

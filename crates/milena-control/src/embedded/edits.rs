@@ -166,7 +166,7 @@ impl Editable for KafkaTopic {
         if self.spec.partitions < 1 || self.spec.replicas.is_some_and(|replicas| replicas < 1) {
             return Err("spec.partitions and spec.replicas must be at least 1".to_owned());
         }
-        validate_retention(&self.spec.config, settings::check_topic)
+        validate_config(&self.spec.config, settings::check_topic)
     }
 
     fn identifiers(&self) -> Vec<String> {
@@ -223,7 +223,7 @@ impl Editable for Settings {
         self.own
             .values()
             .chain([&self.all])
-            .try_for_each(|config| validate_retention(config, settings::check_broker))
+            .try_for_each(|config| validate_config(config, settings::check_broker))
     }
 
     fn validate_strictly(value: &Value) -> Result<(), String> {
@@ -275,16 +275,18 @@ fn check_access(versions: [impl Serialize; 2]) -> Result<(), String> {
     }
 }
 
-/// Validates the configs that decide which records are kept.
-fn validate_retention(
-    config: &Config,
-    check: fn(&str, &str) -> Result<(), SettingError>,
-) -> Result<(), String> {
+/// Validates configs that an earlier release may have written. It may have allowed other numbers, so a number
+/// that is out of range passes unless it decides which records are kept.
+fn validate_config(config: &Config, check: fn(&str, &str) -> Result<(), SettingError>) -> Result<(), String> {
     const SUBJECTS: [&str; 4] = ["retention", "cleanup", "compaction", "remote"];
-    config
-        .iter()
-        .filter(|(name, _)| SUBJECTS.iter().any(|subject| name.contains(subject)))
-        .try_for_each(|(name, value)| check(name, value.as_str()).map_err(|error| error.to_string()))
+    config.iter().try_for_each(|(name, value)| {
+        let is_harmless =
+            value.as_str().parse::<i64>().is_ok() && !SUBJECTS.iter().any(|subject| name.contains(subject));
+        match check(name, value.as_str()) {
+            Err(SettingError::Value { .. }) if is_harmless => Ok(()),
+            result => result.map_err(|error| error.to_string()),
+        }
+    })
 }
 
 fn check_retention(keys: &[&str], configs: [&Config; 2], defaults: &Config) -> Result<(), String> {

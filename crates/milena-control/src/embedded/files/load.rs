@@ -66,7 +66,9 @@ impl ObjectFile {
 
     /// Returns the edited object, or why the edit needs a confirmation.
     fn review<T: Editable>(&self, inherited: &Settings) -> Result<T, String> {
-        edits::review(self.saved_body().ok_or(NO_PREVIOUS_VERSION)?, &self.text.body, inherited)
+        let unknown =
+            || format!("{NO_PREVIOUS_VERSION}. Undo any change of an ID, because it detaches the records");
+        edits::review(self.saved_body().ok_or_else(unknown)?, &self.text.body, inherited)
     }
 }
 

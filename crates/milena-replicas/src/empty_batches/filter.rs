@@ -80,10 +80,11 @@ impl Filter {
             file_backed_records(slice)
         } else if prefix.first_data_end.is_some_and(|end| end < prefix.len) {
             file_backed_records(FileSlice { len: prefix.len_without_last, ..slice })
-        } else if self.limits.whole_batch || slice.len <= self.limits.in_memory {
+        } else if self.limits.whole_batch || slice.len <= self.limits.in_memory.max(SEARCH_BYTES) {
             Records::Memory(read(&slice, 0, slice.len)?)
         } else {
-            Records::NONE
+            // A client that lists busy partitions first would never leave memory for a copy.
+            file_backed_records(FileSlice { len: prefix.len + HEADER_LEN, ..slice })
         })
     }
 

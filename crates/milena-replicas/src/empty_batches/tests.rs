@@ -168,7 +168,15 @@ fn last_empty_batch_stays_with_the_last_records() {
     for offset in [2, 3] {
         assert_eq!(batches(&fetch_within(&replica, at(offset), NO_MEMORY)), [(2, 1), (5, 0)]);
     }
-    assert!(fetch_within(&replica, at(2), ReadLimits { whole_batch: false, ..NO_MEMORY }).records.is_empty());
+}
+
+#[test]
+fn last_records_are_sent_although_other_partitions_used_the_memory() {
+    let limits = ReadLimits { whole_batch: false, ..NO_MEMORY };
+    for (run, last) in [(2, 3), (SEARCH_BYTES / HEADER_LEN, 2)] {
+        let (_dir, replica) = log_of(&format!("R{}", "-".repeat(run)));
+        assert_eq!(batches(&fetch_within(&replica, at(1), limits)), [(1, 1), (last, 0)]);
+    }
 }
 
 #[test]

@@ -93,6 +93,8 @@ fn refuse_wide_text(start: &[u8]) -> io::Result<()> {
 fn wide_encoding(start: &[u8]) -> Option<&'static str> {
     /// Minimum number of characters that identify text without a byte order mark or a line end.
     const MIN_CHARACTERS: usize = 5;
+    /// The start of a color code in a log line.
+    const ESCAPE: char = '\x1b';
     let is_text = |bytes: &[u8], unit: fn([u8; 2]) -> u16, has_mark: bool| {
         let units: Vec<u16> = bytes.as_chunks().0.iter().map(|pair| unit(*pair)).collect();
         let has_line_end = units.contains(&u16::from(b'\n'));
@@ -101,15 +103,16 @@ fn wide_encoding(start: &[u8]) -> Option<&'static str> {
             ascii * 2 > units.len() && units.len() >= if has_line_end { 2 } else { MIN_CHARACTERS };
         // Greek, Cyrillic, Hebrew and Arabic are in this range.
         let letters = units.iter().filter(|unit| matches!(unit, 0x370..0x700)).count();
-        let is_alphabetic =
-            has_line_end && units.len() >= MIN_CHARACTERS && (ascii + letters) * 2 > units.len();
+        let is_alphabetic = (has_mark || has_line_end)
+            && units.len() >= MIN_CHARACTERS
+            && (ascii + letters) * 2 > units.len();
         // The buffer may end within a surrogate pair.
         let whole = match units.as_slice() {
             [whole @ .., 0xd800..0xdc00] | whole => whole,
         };
         let is_printable = bytes.len().is_multiple_of(2)
             && char::decode_utf16(whole.iter().copied())
-                .all(|it| it.is_ok_and(|it| !it.is_control() || it.is_ascii_whitespace()));
+                .all(|it| it.is_ok_and(|it| !it.is_control() || it.is_ascii_whitespace() || it == ESCAPE));
         // Most pairs of bytes are printable, so a byte order mark alone does not identify text.
         let is_other_text = is_printable && ((has_mark && ascii > 0) || is_alphabetic);
         // A binary line can start like UTF-16, but its line end is a single byte.

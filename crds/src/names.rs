@@ -84,7 +84,8 @@ pub const ASSIGN: &str = "milena.dev/assign";
 /// operator removes it when `spec.replicas` changes.
 pub const OWN_REPLICAS: &str = "milena.dev/own-replicas";
 /// Annotation of a KafkaTopic: partitions excluded from load balancing, see [`crate::balance::Pinned`]. The
-/// operator adds those placed by [`REASSIGN`] and [`ASSIGN`]. Users can add others or remove the annotation.
+/// operator adds those placed by [`REASSIGN`] and [`ASSIGN`], unless the replication factor changes.
+/// Users can add others or remove the annotation.
 pub const PINNED: &str = "milena.dev/pinned";
 /// Annotation of a KafkaCluster: comma-separated ids of brokers to drain of all partitions.
 pub const EMPTY_BROKERS: &str = "milena.dev/empty-brokers";

@@ -15,7 +15,7 @@ condition_types! {
     BROKERS_EMPTY = "BrokersEmpty", BROKERS_REPLACED = "BrokersReplaced" => "Draining and volume replacement.",
     UPGRADED = "Upgraded" => "The rollout of a new image.",
     BALANCED = "Balanced" => "Load balancing.",
-    REBALANCED = "Rebalanced" => "The preview or progress of a requested rebalance, or the pins that keep a broker below its share.",
+    REBALANCED = "Rebalanced" => "The preview or progress of a requested rebalance, or the pins that keep a new broker below its share.",
     OBJECT_STORAGE = "ObjectStorage" => "The state of the bucket.",
     RESTORED = "Restored", RESTORE_ACCEPTED = "RestoreAccepted" => "Progress and acceptance of a restore of the resources.",
     TOPICS_RECOVERED = "TopicsRecovered", PARTITIONS_RECOVERED = "PartitionsRecovered" => "Records that restored resources do not refer to.",

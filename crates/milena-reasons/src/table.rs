@@ -98,7 +98,7 @@ reasons! {
         Rebalancing => "Partitions are moving.",
         Rebalanced => "No move would improve the placement. Also the Event at the end of a rebalance.",
         InvalidRebalance => "The annotation `milena.dev/rebalance` is neither `preview` nor `start`.",
-        [Uneven] => "Pinned partitions keep a broker below its share. The message names them.",
+        [Uneven] => "Pinned partitions keep a new broker below its share. The message names them.",
     }
     "KafkaCluster: ObjectStorage" {
         Waiting => "No broker has reported yet.",

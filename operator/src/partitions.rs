@@ -10,6 +10,7 @@ mod annotations;
 mod events;
 mod exits;
 mod handled_requests;
+mod progress;
 mod statuses;
 mod summary;
 mod write;
@@ -78,6 +79,7 @@ pub async fn run(handle: Arc<Handle>, context: Context, clock: Clock) {
         events,
         broker_client,
         handled: HandledRequests::default(),
+        is_retry: false,
         last_brokers: Brokers::new(),
         summary: PublishedSummary::default(),
         terminating_waits: TERMINATING_NAMESPACE_BACKOFF.build(),
@@ -95,7 +97,9 @@ pub async fn run(handle: Arc<Handle>, context: Context, clock: Clock) {
         task.liveness.update_members();
         task.liveness.write_zones();
         task.liveness.connect();
-        if !task.liveness.confirm_expired_leases().await {
+        let confirmation = task.liveness.confirm_expired_leases();
+        if !progress::report_during(&task.handle.progress, task.is_retry, confirmation).await {
+            task.is_retry = true;
             sleep(PARTITIONS_WRITE_RETRY_DELAY).await;
             continue;
         }
@@ -119,6 +123,8 @@ struct Task {
     statuses: Arc<Statuses>,
     events: Events,
     handled: HandledRequests,
+    /// Whether a request of the last reconcile failed. Routine errors such as conflicts do not count.
+    is_retry: bool,
     /// The state of the brokers, such as their liveness, that was last passed to the controller.
     last_brokers: Brokers,
     /// The summary of the cluster's partitions that was last passed to the KafkaCluster reconciler.
@@ -169,7 +175,9 @@ impl Task {
             plan.answers,
             completed.map(|done| (Arc::clone(&cluster), done)),
         );
-        let results = write::write_all(context, handle, &cluster, plan.chunks, versions, &plan.runs).await;
+        let writes = write::write_all(context, handle, &cluster, plan.chunks, versions, &plan.runs);
+        let results = progress::report_during(&handle.progress, self.is_retry, writes).await;
+        self.is_retry = results.iter().any(|result| result.as_ref().is_err_and(|error| !error.is_benign()));
         let stored = handle.state().controller.report_stored_elections();
         self.report(Some(&cluster), &stored);
         let mut wait = Duration::ZERO;

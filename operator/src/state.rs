@@ -156,7 +156,7 @@ pub struct Handle {
     pub wake_backup: Notify,
     /// Wakes the task that publishes the nodes' address ranges by zone.
     pub wake_node_ranges: Notify,
-    /// Changes whenever this operator has stored a KafkaPartitions object.
+    /// Signals that the partition reconciler is working, so that leaders keep waiting for their ISR changes.
     pub progress: watch::Sender<()>,
 }
 

@@ -27,7 +27,7 @@ use milena_crds::{KafkaCluster, partition::Offline};
 use milena_kubeclient::{Access, REQUEST_TIMEOUT, WriteTimeout};
 use milena_storage::LogDir;
 use tokio::{
-    sync::{Notify, watch},
+    sync::watch,
     time::{MissedTickBehavior, interval, sleep, timeout},
 };
 use tracing::{error, info, warn};
@@ -107,7 +107,6 @@ pub struct Registration {
     /// Bytes that reassignments still have to copy. Sent with the next renewal; a change does not trigger
     /// one.
     to_send: Arc<AtomicU64>,
-    prompt_renewals: Arc<Notify>,
 }
 
 impl Registration {
@@ -127,8 +126,6 @@ impl Registration {
         let (positions, position) = watch::channel(LeasePosition::default());
         let to_send = Arc::new(AtomicU64::new(0));
         let lacking = Arc::clone(&to_send);
-        let prompt_renewals = Arc::new(Notify::new());
-        let renewed = Arc::clone(&prompt_renewals);
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         thread::Builder::new().name("lease".to_owned()).spawn(move || {
             runtime.block_on(async {
@@ -136,7 +133,7 @@ impl Registration {
                     Ok(client) => {
                         let keeper =
                             LeaseRenewer::new(client, life, (remembered, dirs, found), states, positions);
-                        keeper.run(reports, &lacking, &renewed).await;
+                        keeper.run(reports, &lacking).await;
                     }
                     Err(error) => {
                         error!(%error, "cannot acquire the Lease: failed to create an API server client")
@@ -144,12 +141,7 @@ impl Registration {
                 }
             });
         })?;
-        Ok(Registration { report, state, position, to_send, prompt_renewals })
-    }
-
-    /// Waits for the next renewal that succeeds within the renewal interval.
-    pub async fn wait_for_prompt_renewal(&self) {
-        self.prompt_renewals.notified().await;
+        Ok(Registration { report, state, position, to_send })
     }
 
     /// Subscribes to the registration state.
@@ -307,12 +299,7 @@ impl LeaseRenewer {
         }
     }
 
-    async fn run(
-        mut self,
-        mut reports: watch::Receiver<LeaseReport>,
-        to_send: &AtomicU64,
-        prompt_renewals: &Notify,
-    ) {
+    async fn run(mut self, mut reports: watch::Receiver<LeaseReport>, to_send: &AtomicU64) {
         let mut ticks = interval(RENEW_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let (mut stops, mut last_took) = (reports.clone(), Duration::ZERO);
@@ -337,9 +324,6 @@ impl LeaseRenewer {
                 () = until_write_delays_shutdown(&mut stops) => Err(Failure::Timeout),
             };
             let took = if done.is_ok() { began.elapsed() } else { Duration::ZERO };
-            if done.is_ok() && took < RENEW_INTERVAL {
-                prompt_renewals.notify_waiters();
-            }
             // Pause after two slow Lease renewals in a row. Otherwise a renewal would always be in flight,
             // and the operator's writes to this Lease would always conflict with it.
             let slow = took.min(std::mem::replace(&mut last_took, took));

@@ -490,10 +490,6 @@ impl ControlPlane for Kubernetes {
         async move { self.isr.change(&changes, on_outcome).await }.boxed()
     }
 
-    fn wait_until_responsive(&self) -> BoxFuture<'_, ()> {
-        self.registration.wait_for_prompt_renewal().boxed()
-    }
-
     fn change_remote(&self, changes: Vec<RemoteChange>) -> BoxFuture<'_, Result<(), Refusal>> {
         async move { self.isr.change_remote(&changes).await.map_err(Refusal::from) }.boxed()
     }

@@ -149,11 +149,6 @@ pub trait ControlPlane: Send + Sync {
         on_outcome: OutcomeCallback<'a>,
     ) -> BoxFuture<'a, ()>;
 
-    /// Waits for a new sign that the control plane stores this broker's writes promptly.
-    fn wait_until_responsive(&self) -> BoxFuture<'_, ()> {
-        Box::pin(async {})
-    }
-
     /// Records whether partitions that this broker leads have records in the bucket (safety rule 18).
     ///
     /// The control plane ignores a change if this broker is no longer the partition's leader. So the caller

@@ -51,7 +51,7 @@ pub struct Proposals {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Report {
-    /// Whether the operator has stored any partition state since it last reported progress.
+    /// Whether the operator is still working toward all of this broker's proposals, so that the broker should wait.
     pub progress: bool,
     /// The IDs of proposals, each with true if it was stored, or false if it conflicts.
     pub outcomes: Vec<(u64, bool)>,

@@ -163,6 +163,10 @@ impl Liveness {
                 return None;
             }
         };
+        // While the read of another Lease keeps failing, no ISR change is stored.
+        if !self.is_confirmation_failing {
+            self.handle.progress.send_replace(());
+        }
         let is_renewed = lease.is_some_and(|lease| {
             self.handle.state().brokers.apply_lease_response(cluster, &lease, self.clock.now())
         });

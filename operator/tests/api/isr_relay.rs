@@ -136,7 +136,7 @@ async fn copy_that_arrives_after_further_changes_has_no_effect() {
 async fn isrs_shrink_if_the_operator_cannot_reach_the_api_server() {
     let Some(mut demo) = Demo::start().await else { return };
 
-    for fault in [Fault::FailWrites, Fault::HoldEverything] {
+    for fault in [Fault::FailWrites, Fault::FailWritesSlowly, Fault::HoldEverything] {
         demo.operator_api.set(fault);
         demo.remove_follower().await;
         demo.operator_api.release().await;
@@ -195,13 +195,15 @@ async fn follower_that_dies_while_its_join_is_pending_is_removed() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "takes 30 s or more"]
 async fn no_leader_writes_directly_while_the_api_server_is_slow() {
-    let Some(mut demo) = Demo::start().await else { return };
+    for fault in [Fault::DelayWrites, Fault::DelayEverything] {
+        let Some(mut demo) = Demo::start().await else { return };
 
-    let before = demo.brokers_api.writes();
-    demo.operator_api.set(Fault::DelayEverything);
-    demo.brokers_api.set(Fault::DelayEverything);
-    demo.remove_follower().await;
-    assert_eq!(demo.brokers_api.writes(), before);
+        let before = demo.brokers_api.writes();
+        demo.operator_api.set(fault);
+        demo.brokers_api.set(fault);
+        demo.remove_follower().await;
+        assert_eq!(demo.brokers_api.writes(), before, "{fault:?}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -16,16 +16,14 @@ use milena_replication::{Change, Outcome, PeerHealth};
 use parking_lot::Mutex;
 use tokio::{
     sync::{Notify, mpsc, watch},
-    time::{sleep, timeout},
+    time::sleep,
 };
 use tracing::{debug, warn};
 
 use super::{Peers, frame::Frames};
 
-/// Time without a stored write after which a leader stops waiting for the operator.
+/// Time without a report of progress after which a leader stops waiting for the operator.
 const STALL_TIMEOUT: Duration = Duration::from_secs(2);
-/// Replaces [`STALL_TIMEOUT`] while the API server is slow for this broker too, so that direct writes would only add load.
-const SLOW_STALL_TIMEOUT: Duration = Duration::from_secs(15);
 
 type PendingChange = (Arc<Partition>, Change);
 
@@ -152,14 +150,9 @@ pub async fn relay_isr_changes(peers: &Peers, connection: Connection, mut frames
     }
 }
 
-/// Waits as long as the operator may take for its next write. The time counts from the first poll.
+/// Waits as long as the operator may take to report progress. The time counts from the first poll.
 async fn wait_for_stall(peers: &Peers) {
-    let responsive = async {
-        // An earlier response may predate the slowdown that delays the operator.
-        sleep(STALL_TIMEOUT / 2).await;
-        peers.node.control.wait_until_responsive().await;
-    };
-    let _ = tokio::join!(sleep(STALL_TIMEOUT), timeout(SLOW_STALL_TIMEOUT, responsive));
+    sleep(STALL_TIMEOUT).await;
     warn!(me = peers.node.id, "the operator makes no progress; writing ISR changes directly");
 }
 
@@ -196,7 +189,7 @@ mod tests {
 
     /// The test never idles while time is paused, so only `advance` moves the clock.
     #[tokio::test]
-    async fn leader_waits_for_the_operator_only_while_it_stores_writes() {
+    async fn leader_waits_for_the_operator_only_while_it_reports_progress() {
         let folder = tempfile::tempdir().unwrap();
         let (peers, (operator, broker)) = (peers(folder.path()), pair().await);
         let (routes, partition) = (&peers.replication.isr_routes, Arc::new(leads(4)));

@@ -25,6 +25,8 @@ pub enum Fault {
     HoldWrites,
     HoldWriteResponses,
     FailWrites,
+    FailWritesSlowly,
+    DelayWrites,
     /// Holds all changes to KafkaTopics, and the operator's changes to the brokers' Leases.
     HoldOtherChanges,
     HoldEverything,
@@ -104,7 +106,12 @@ impl Proxy {
             Fault::HoldWriteResponses if is_write => self.hold(std::future::ready(send.await)).await,
             Fault::HoldOtherChanges if is_other_change => self.hold(send).await,
             Fault::HoldEverything => self.hold(send).await,
-            Fault::DelayEverything => {
+            Fault::FailWritesSlowly if is_write => {
+                tokio::time::sleep(Duration::from_secs(1)).await;
+                return Err(io::ErrorKind::ConnectionReset.into());
+            }
+            Fault::DelayWrites if !is_write => send.await,
+            Fault::DelayWrites | Fault::DelayEverything => {
                 tokio::time::sleep(Duration::from_secs(5)).await;
                 send.await
             }

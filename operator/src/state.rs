@@ -42,7 +42,7 @@ use partitions::ChunkIndex;
 use write_responses::Deletions;
 
 pub use external_routes::{SERVICE_NAME_LABEL, broker_port};
-pub use partitions::Versions;
+pub use partitions::{CONCURRENT_WRITES, Versions};
 pub use side_task::SideTask;
 pub use summary::{Summary, summarize};
 

@@ -32,7 +32,7 @@ pub async fn serve(stream: impl AsyncRead + AsyncWrite, handle: &Handle) -> io::
             writer.flush().await?;
             tokio::select! {
                 _ = outcomes.recv_many(&mut report.outcomes, MAX_PER_FRAME) => {}
-                _ = progress.changed() => report.progress = true,
+                _ = progress.changed() => report.progress = !handle.state().proposals.is_stuck(&sender),
             }
         }
     };

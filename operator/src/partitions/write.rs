@@ -14,7 +14,7 @@ use milena_crds::{KafkaCluster, names};
 use crate::api::{MANAGER, owner, with_timeout};
 use crate::context::Context;
 use crate::error::Error;
-use crate::state::{Handle, Versions};
+use crate::state::{CONCURRENT_WRITES, Handle, Versions};
 
 /// Accept header that requests only the object's metadata in the response to a write. The rest would repeat
 /// the request body. A broker failure causes urgent writes, during which neither the API server nor the
@@ -23,9 +23,6 @@ const METADATA: &str = "application/json;as=PartialObjectMetadata;g=meta.k8s.io;
 
 /// Delay after a failed read.
 const PARTITIONS_READ_RETRY_DELAY: Duration = Duration::from_millis(250);
-
-/// Maximum number of independent objects written concurrently.
-const CONCURRENT_WRITES: usize = 4;
 
 /// Writes the KafkaPartitions objects that the controller changed, each by compare-and-swap. If a topic's new
 /// partitions span several objects (`runs`), these objects are written in order, so that a conflict or a

@@ -11,8 +11,8 @@ use milena_crds::partitions::{KafkaPartitionsSpec, MAX_PARTITIONS_PER_OBJECT};
 use milena_internal::isr_changes::Proposal;
 use tokio::sync::mpsc::UnboundedSender;
 
-/// Maximum number of objects that one reconcile writes for proposals, because the next election waits for them.
-const MAX_OBJECTS: usize = 32;
+/// Number of unsuccessful writes after which a proposal counts as stuck.
+const MAX_ATTEMPTS: u64 = 3;
 /// Maximum number of queued proposals per object. Leaders have only one pending change per partition.
 const MAX_QUEUED: usize = 4 * MAX_PARTITIONS_PER_OBJECT;
 
@@ -23,41 +23,64 @@ type Outcomes = UnboundedSender<(u64, bool)>;
 #[derive(Default)]
 pub struct IsrProposals {
     by_chunk: BTreeMap<u32, Vec<Queued>>,
-    /// The object with which the next reconcile starts, so that every object gets its turn.
-    next_chunk: u32,
+    /// The last position that was given to a proposal.
+    last_position: u64,
+    /// The connections that had a stuck proposal when the current reconcile began.
+    stuck: Vec<Outcomes>,
 }
 
 impl IsrProposals {
     /// Queues a proposal, or refuses it if its partition is unknown.
     pub fn add(&mut self, controller: &Controller, proposal: Proposal, outcomes: &Outcomes) {
+        self.last_position += 1;
         match controller.chunk_of(proposal.key).map(|chunk| self.by_chunk.entry(chunk).or_default()) {
-            Some(queue) if queue.len() < MAX_QUEUED => queue.push(Queued::new(&proposal, outcomes.clone())),
+            Some(queue) if queue.len() < MAX_QUEUED => {
+                queue.push(Queued::new(&proposal, self.last_position, outcomes.clone()))
+            }
             _ => drop(outcomes.send((proposal.id, false))),
         }
     }
 
-    /// Responds to the proposals that the stored state of an object decides.
+    /// Responds to the proposals that the stored state of an object decides, without waiting for the reconcile's other writes.
     pub fn resolve(&mut self, chunk: u32, stored: &KafkaPartitionsSpec) {
         if let Some(queue) = self.by_chunk.get_mut(&chunk) {
             queue.retain(|proposal| !proposal.resolve(Some(stored)));
         }
     }
 
-    /// Responds to all decided proposals, and returns the next objects to write for the others.
-    pub fn next_chunks(&mut self, controller: &Controller) -> Vec<u32> {
-        let mut chunks = Vec::new();
+    /// Responds to all decided proposals, and returns up to `limit` objects to write for the others. Objects that have
+    /// waited longest come first, so each collects as many proposals as possible for one write.
+    pub fn next_chunks(&mut self, controller: &Controller, limit: usize) -> Vec<u32> {
+        let mut waiting = Vec::new();
+        self.stuck.clear();
         self.by_chunk.retain(|chunk, queue| {
             let stored = controller.chunk(*chunk);
             queue.retain(|proposal| !proposal.resolve(stored));
-            if stored.is_some_and(|stored| queue.iter().any(|proposal| proposal.applies_to(stored))) {
-                chunks.push(*chunk);
-            }
+            let applies = |proposal: &Queued| stored.is_some_and(|stored| proposal.applies_to(stored));
+            waiting.extend(
+                queue.iter().find(|proposal| applies(proposal)).map(|first| (first.position, *chunk)),
+            );
+            let stuck =
+                queue.iter().filter(|proposal| proposal.attempts >= MAX_ATTEMPTS || !applies(proposal));
+            self.stuck.extend(stuck.map(|proposal| proposal.outcomes.clone()));
             !queue.is_empty()
         });
-        chunks.sort_by_key(|chunk| *chunk < self.next_chunk);
-        self.next_chunk = chunks.get(MAX_OBJECTS).copied().unwrap_or_default();
-        chunks.truncate(MAX_OBJECTS);
+        waiting.sort_unstable();
+        let chunks: Vec<u32> = waiting.into_iter().take(limit).map(|(_, chunk)| chunk).collect();
+        for chunk in &chunks {
+            self.last_position += 1;
+            for proposal in self.by_chunk.get_mut(chunk).into_iter().flatten() {
+                proposal.position = self.last_position;
+                proposal.attempts += 1;
+            }
+        }
         chunks
+    }
+
+    /// Returns whether a connection has a proposal whose writes keep failing, or that is ahead of the operator's watch.
+    /// Progress on other objects must not keep that leader waiting.
+    pub fn is_stuck(&self, connection: &Outcomes) -> bool {
+        self.stuck.iter().any(|stuck| stuck.same_channel(connection))
     }
 
     /// Adds the proposals to an object that is about to be written. The controller's own changes win.
@@ -77,13 +100,25 @@ struct Queued {
     old: String,
     new: String,
     old_epoch: i32,
+    /// The position among all proposals. Each attempt moves a proposal to the end.
+    position: u64,
+    attempts: u64,
     outcomes: Outcomes,
 }
 
 impl Queued {
-    fn new(Proposal { id, key, old, new, .. }: &Proposal, outcomes: Outcomes) -> Self {
+    fn new(Proposal { id, key, old, new, .. }: &Proposal, position: u64, outcomes: Outcomes) -> Self {
         let (key, old_epoch) = (key.to_string(), old.partition_epoch);
-        Self { id: *id, key, old: old.to_string(), new: new.to_string(), old_epoch, outcomes }
+        Self {
+            id: *id,
+            key,
+            old: old.to_string(),
+            new: new.to_string(),
+            old_epoch,
+            position,
+            attempts: 0,
+            outcomes,
+        }
     }
 
     /// Returns the partition's state, unless it is missing or held (safety rule 13).

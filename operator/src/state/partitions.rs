@@ -15,6 +15,9 @@ use milena_crds::{KafkaCluster, names};
 use super::State;
 use crate::ownership::ForeignMetadata;
 
+/// Maximum number of independent objects written concurrently.
+pub const CONCURRENT_WRITES: usize = 4;
+
 /// The last seen metadata of one cluster's KafkaPartitions objects.
 #[derive(Debug, Default)]
 pub struct ChunkIndex {
@@ -57,7 +60,8 @@ impl State {
     /// must not overwrite (safety rule 1).
     pub fn plan(&mut self, now: Timestamp) -> (Plan, Versions) {
         let mut plan = self.controller.plan_unreported(now);
-        let proposed = self.proposals.next_chunks(&self.controller);
+        // Take only as many objects as are written at once, because the next election waits for them.
+        let proposed = self.proposals.next_chunks(&self.controller, CONCURRENT_WRITES);
         for chunk in proposed.into_iter().chain(self.chunks_with_old_metadata()) {
             if let Some(spec) = self.controller.chunk(chunk)
                 && plan.chunks.iter().all(|write| write.chunk != chunk)

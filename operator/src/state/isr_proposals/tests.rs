@@ -53,7 +53,7 @@ fn applied(proposals: &IsrProposals, mut spec: KafkaPartitionsSpec) -> KafkaPart
 fn proposal_is_retried_and_gets_no_response_until_it_is_stored() {
     let (controller, mut proposals, mut outcomes) = propose(1, &full(5));
     for _ in 0..2 {
-        assert_eq!(proposals.next_chunks(&controller), [0]);
+        assert_eq!(proposals.next_chunks(&controller, 4), [0]);
         assert_eq!(applied(&proposals, object(0, &full(5))), object(0, &shrunk()));
         assert!(outcomes.is_empty());
     }
@@ -67,7 +67,7 @@ fn proposal_is_never_rebased() {
     for (stored, outcome) in [(shrunk(), Some((0, true))), (full(7), Some((0, false))), (full(3), None)] {
         let (controller, mut proposals, mut outcomes) = propose(1, &stored);
         assert_eq!(applied(&proposals, object(0, &stored)), object(0, &stored));
-        assert!(proposals.next_chunks(&controller).is_empty());
+        assert!(proposals.next_chunks(&controller, 4).is_empty());
         assert_eq!(outcomes.try_recv().ok(), outcome);
     }
 }
@@ -103,12 +103,38 @@ fn proposals_end_with_their_connection() {
     let (controller, mut proposals, outcomes) = propose(1, &full(5));
     drop(outcomes);
     assert_eq!(applied(&proposals, object(0, &full(5))), object(0, &full(5)));
-    assert!(proposals.next_chunks(&controller).is_empty() && proposals.by_chunk.is_empty());
+    assert!(proposals.next_chunks(&controller, 4).is_empty() && proposals.by_chunk.is_empty());
 }
 
 #[test]
 fn reconciles_take_turns_over_many_objects() {
-    let (controller, mut proposals, _outcomes) = propose(40, &full(5));
-    assert_eq!(proposals.next_chunks(&controller), Vec::from_iter(0..32));
-    assert_eq!(proposals.next_chunks(&controller), Vec::from_iter((32..40).chain(0..24)));
+    let (controller, mut proposals, _outcomes) = propose(6, &full(5));
+    assert_eq!(proposals.next_chunks(&controller, 4), [0, 1, 2, 3]);
+    assert_eq!(proposals.next_chunks(&controller, 4), [4, 5, 0, 1]);
+}
+
+#[test]
+fn object_that_has_waited_longest_is_written_first() {
+    let (controller, ..) = propose(3, &full(5));
+    let (mut proposals, (leader, _outcomes)) = (IsrProposals::default(), unbounded_channel());
+    for partition in [2, 0, 1, 2] {
+        proposals.add(&controller, Proposal::new(0, key(partition), full(5), shrunk()), &leader);
+    }
+    assert_eq!(proposals.next_chunks(&controller, 4), [2, 0, 1]);
+}
+
+#[test]
+fn leader_is_stuck_while_its_write_keeps_losing_or_the_watch_lags() {
+    for (stored, attempts) in [(full(5), MAX_ATTEMPTS), (full(3), 0)] {
+        let (mut controller, mut proposals, _outcomes) = propose(1, &stored);
+        let (leader, (other, _)) = (proposals.by_chunk[&0][0].outcomes.clone(), unbounded_channel());
+        for _ in 0..=attempts {
+            assert!(!proposals.is_stuck(&leader));
+            proposals.next_chunks(&controller, 4);
+        }
+        assert!(proposals.is_stuck(&leader) && !proposals.is_stuck(&other));
+        controller.apply_chunk(0, object(0, &shrunk()));
+        proposals.next_chunks(&controller, 4);
+        assert!(!proposals.is_stuck(&leader));
+    }
 }

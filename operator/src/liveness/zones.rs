@@ -3,7 +3,9 @@
 //! see it.
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use backon::{BackoffBuilder as _, ExponentialBuilder};
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::Node;
 use kube::api::{Patch, PatchParams};
@@ -19,12 +21,21 @@ use crate::context::Context;
 use crate::error::Error;
 use crate::state::Handle;
 
+/// Back-off between attempts, because an admission policy may deny the write for a long time.
+const RETRY_BACKOFF: ExponentialBuilder = ExponentialBuilder::new()
+    .with_min_delay(Duration::from_millis(250))
+    .with_max_delay(Duration::from_secs(16))
+    .without_max_times();
+
 impl Liveness {
     /// Starts reading the zones of new nodes and updating the Leases that have a different zone.
     pub fn write_zones(&self) {
         if !is_complete(&self.handle) {
             let (handle, context, clock) = (Arc::clone(&self.handle), self.context.clone(), self.clock);
-            self.writing_zones.start(&self.handle, ZoneWriter { handle, context, clock }.run());
+            self.writing_zones.start(&self.handle, async move {
+                retry(|| update_zones(&handle, &context, clock)).await;
+                true
+            });
         }
     }
 }
@@ -34,63 +45,84 @@ fn is_complete(handle: &Handle) -> bool {
     brokers.unread_nodes().is_empty() && brokers.zone_updates().is_empty()
 }
 
-struct ZoneWriter {
-    handle: Arc<Handle>,
-    context: Context,
-    clock: Clock,
+/// Repeats `attempt` until it returns true.
+async fn retry<F: Future<Output = bool>>(mut attempt: impl FnMut() -> F) {
+    let mut delays = RETRY_BACKOFF.build();
+    while !attempt().await {
+        tokio::time::sleep(delays.next().unwrap_or_default()).await;
+    }
 }
 
-impl ZoneWriter {
-    async fn run(self) -> bool {
-        let unread = self.handle.state().brokers.unread_nodes();
-        for node in unread {
-            match self.read_zone(&node).await {
-                Ok(zone) => self.handle.state().brokers.apply_zone(node, zone),
-                Err(error) => tracing::debug!(node, %error, "failed to read a node's zone; retrying"),
+/// Reads and writes the missing zones. Returns false if it must be retried.
+async fn update_zones(handle: &Handle, context: &Context, clock: Clock) -> bool {
+    let unread = handle.state().brokers.unread_nodes();
+    for node in unread {
+        match read_zone(context, &node).await {
+            Ok(zone) => {
+                handle.state().brokers.apply_zone(node, zone);
+                handle.wake_partitions.notify_one();
             }
-        }
-        if self.context.may_write().is_err() {
-            return false;
-        }
-        let zone_updates = self.handle.state().brokers.zone_updates();
-        for ZoneUpdate { broker, zone } in zone_updates {
-            match self.write_zone(broker, &zone).await {
-                Ok(lease) => {
-                    let (now, cluster) = (self.clock.now(), &self.handle.name.1);
-                    self.handle.state().brokers.apply_lease_response(cluster, &lease, now);
-                }
-                Err(error) if error.is_benign() => {}
-                Err(error) => {
-                    tracing::warn!(broker, zone, %error, "failed to write a broker's zone to its Lease; retrying");
-                }
-            }
-        }
-        is_complete(&self.handle)
-    }
-
-    async fn read_zone(&self, node: &str) -> Result<Option<String>, Error> {
-        let api: Api<Node> = Api::all(self.context.client.clone());
-        match with_timeout(api.get_metadata(node)).await {
-            Ok(node) => Ok(node.labels().get(ZONE_LABEL).filter(|zone| !zone.is_empty()).cloned()),
-            // The node is already gone, and so is the pod.
-            Err(Error::NotFound) => Ok(None),
-            Err(Error::Refused(reason)) => {
-                tracing::warn!(
-                    node,
-                    reason,
-                    "no permission to read nodes; replicas will not be spread across zones"
-                );
-                Ok(None)
-            }
-            Err(error) => Err(error),
+            Err(error) => tracing::debug!(node, %error, "failed to read a node's zone; retrying"),
         }
     }
+    if context.may_write().is_err() || handle.is_closed() {
+        return true;
+    }
+    let zone_updates = handle.state().brokers.zone_updates();
+    for ZoneUpdate { broker, zone } in zone_updates {
+        match write_zone(handle, context, broker, &zone).await {
+            Ok(lease) => {
+                handle.state().brokers.apply_lease_response(&handle.name.1, &lease, clock.now());
+                handle.wake_partitions.notify_one();
+            }
+            Err(error) if error.is_benign() => {}
+            Err(error) => {
+                tracing::warn!(broker, zone, %error, "failed to write a broker's zone to its Lease; retrying");
+            }
+        }
+    }
+    is_complete(handle)
+}
 
-    async fn write_zone(&self, broker: i32, zone: &str) -> Result<Lease, Error> {
-        let (namespace, cluster) = &self.handle.name;
-        let api: Api<Lease> = Api::namespaced(self.context.client.clone(), namespace);
-        let patch = json!({ "metadata": { "labels": { names::RENEWAL: null }, "annotations": { names::ZONE: zone } } });
-        let parameters = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
-        with_timeout(api.patch(&names::lease(cluster, broker), &parameters, &Patch::Merge(patch))).await
+async fn read_zone(context: &Context, node: &str) -> Result<Option<String>, Error> {
+    let api: Api<Node> = Api::all(context.client.clone());
+    match with_timeout(api.get_metadata(node)).await {
+        Ok(node) => Ok(node.labels().get(ZONE_LABEL).filter(|zone| !zone.is_empty()).cloned()),
+        // The node is already gone, and so is the pod.
+        Err(Error::NotFound) => Ok(None),
+        Err(Error::Refused(reason)) => {
+            tracing::warn!(
+                node,
+                reason,
+                "no permission to read nodes; replicas will not be spread across zones"
+            );
+            Ok(None)
+        }
+        Err(error) => Err(error),
+    }
+}
+
+async fn write_zone(handle: &Handle, context: &Context, broker: i32, zone: &str) -> Result<Lease, Error> {
+    let (namespace, cluster) = &handle.name;
+    let api: Api<Lease> = Api::namespaced(context.client.clone(), namespace);
+    let patch =
+        json!({ "metadata": { "labels": { names::RENEWAL: null }, "annotations": { names::ZONE: zone } } });
+    let parameters = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
+    with_timeout(api.patch(&names::lease(cluster, broker), &parameters, &Patch::Merge(patch))).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn retries_slow_down_and_end_with_a_success() {
+        let (begun, mut seconds) = (tokio::time::Instant::now(), Vec::new());
+        retry(|| {
+            seconds.push(begun.elapsed().as_secs());
+            std::future::ready(seconds.len() == 9)
+        })
+        .await;
+        assert_eq!(seconds, [0, 0, 0, 1, 3, 7, 15, 31, 47]);
     }
 }

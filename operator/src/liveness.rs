@@ -12,6 +12,7 @@ mod lease_expiry;
 mod members;
 mod operator_key;
 mod pod_labels;
+mod side_task;
 mod zones;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,12 +23,13 @@ use tokio::task::JoinSet;
 
 use crate::clock::Clock;
 use crate::context::Context;
-use crate::state::{Handle, SideTask};
+use crate::state::Handle;
 
 pub use connections::{ExitedProcess, ProbeOutcome, probe};
 
 use connections::Connections;
 use pod_labels::PodLabeler;
+use side_task::SideTask;
 
 /// The failure detector of one cluster.
 pub struct Liveness {

@@ -9,7 +9,6 @@
 mod annotations;
 mod events;
 mod exits;
-mod handled_requests;
 mod progress;
 mod statuses;
 mod summary;
@@ -36,9 +35,7 @@ use crate::liveness::{ExitedProcess, Liveness};
 use crate::reconciler;
 use crate::state::{Handle, Versions, summarize};
 
-use annotations::CompletedRequest;
 use events::Events;
-use handled_requests::HandledRequests;
 use statuses::Statuses;
 use summary::PublishedSummary;
 
@@ -78,7 +75,6 @@ pub async fn run(handle: Arc<Handle>, context: Context, clock: Clock) {
         statuses,
         events,
         broker_client,
-        handled: HandledRequests::default(),
         is_retry: false,
         last_brokers: Brokers::new(),
         summary: PublishedSummary::default(),
@@ -122,7 +118,6 @@ struct Task {
     broker_client: BrokerClient,
     statuses: Arc<Statuses>,
     events: Events,
-    handled: HandledRequests,
     /// Whether a request of the last reconcile failed. Routine errors such as conflicts do not count.
     is_retry: bool,
     /// The state of the brokers, such as their liveness, that was last passed to the controller.
@@ -155,26 +150,13 @@ impl Task {
     async fn reconcile(&mut self) -> bool {
         let begun = std::time::Instant::now();
         exits::apply_queued(&self.handle, &mut self.exits, self.clock.now());
-        self.handled.prepare(&self.handle);
         let Some((plan, PlanBasis { cluster, versions })) = self.plan() else { return true };
         let is_idle = plan.chunks.is_empty();
         self.report(cluster.as_deref(), &plan);
         self.statuses.put(plan.topics);
-        if !plan.wishes.is_empty() {
-            let (context, handle) = (self.context.clone(), Arc::clone(&self.handle));
-            tokio::spawn(annotations::remove_election_requests(context, handle, plan.wishes));
-        }
         let Some(cluster) = cluster else { return true };
         let (context, handle) = (&self.context, &self.handle);
         self.liveness.mark_dead_brokers();
-        let rebalance = handle.state().controller.rebalance_status().and_then(CompletedRequest::rebalance);
-        let completed = plan.restored.map(CompletedRequest::restore).or(rebalance);
-        self.handled.remove(
-            context,
-            handle,
-            plan.answers,
-            completed.map(|done| (Arc::clone(&cluster), done)),
-        );
         let writes = write::write_all(context, handle, &cluster, plan.chunks, versions, &plan.runs);
         let results = progress::report_during(&handle.progress, self.is_retry, writes).await;
         self.is_retry = results.iter().any(|result| result.as_ref().is_err_and(|error| !error.is_benign()));
@@ -237,7 +219,8 @@ impl Task {
         state.apply_rollback_reports();
         // A write that timed out may have taken effect since, and the plan may replace its elections.
         let late = state.controller.report_stored_elections();
-        let (plan, versions) = state.plan(now_in_seconds());
+        let (mut plan, versions) = state.plan(now_in_seconds());
+        annotations::start_removals(&self.context, &handle, state, &mut plan);
         let (summary, first) = (summarize(state), !std::mem::replace(&mut state.planned, true));
         self.summary.publish(&self.context, &self.handle, summary, first, now);
         let cluster = state.cluster.clone();

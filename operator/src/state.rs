@@ -8,7 +8,6 @@ pub mod backup_ledger;
 mod external_routes;
 mod isr_proposals;
 mod partitions;
-mod side_task;
 mod summary;
 mod write_responses;
 
@@ -43,7 +42,6 @@ use write_responses::Deletions;
 
 pub use external_routes::{SERVICE_NAME_LABEL, broker_port};
 pub use partitions::{CONCURRENT_WRITES, Versions};
-pub use side_task::SideTask;
 pub use summary::{Summary, summarize};
 
 /// The plural resource name and the name of an object that a cluster owns.
@@ -82,6 +80,8 @@ pub struct State {
     pub objects: ChunkIndex,
     /// The leaders' ISR changes that wait to be stored.
     pub proposals: IsrProposals,
+    /// The KafkaTopics from which a handled request is being removed. None stands for the KafkaCluster.
+    pub removing_requests: BTreeSet<Option<String>>,
     /// Brokers and their liveness.
     pub brokers: Brokers,
     /// The state of the backup Secrets, which hold copies of the cluster's custom resources so that it can
@@ -178,6 +178,7 @@ impl Handle {
             controller: Controller::new(&name.1).in_namespace(&name.0),
             objects: ChunkIndex::default(),
             proposals: IsrProposals::default(),
+            removing_requests: BTreeSet::new(),
             brokers: Brokers::default(),
             backup: Ledger::default(),
             shared_nodes: None,

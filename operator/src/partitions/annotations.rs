@@ -5,11 +5,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::StreamExt as _;
+use futures::{FutureExt as _, StreamExt as _};
 use kube::Resource as _;
 use kube::api::{Api, Patch, PatchParams};
 use kube::runtime::events::EventType;
-use milena_controller::{HandledAnnotation, HandledElectionRequest, RebalanceStatus};
+use milena_controller::{HandledAnnotation, HandledElectionRequest, Plan, RebalanceStatus};
 use milena_crds::balance::Pinned;
 use milena_crds::elections::ElectionRequest;
 use milena_crds::{KafkaCluster, KafkaTopic, names};
@@ -20,21 +20,55 @@ use crate::api::{MANAGER, with_timeout};
 use crate::context::Context;
 use crate::error::Error;
 use crate::requests::{HandledRequest, finish};
-use crate::state::Handle;
+use crate::state::{Handle, State};
 
-/// Maximum number of election annotations removed concurrently.
+/// Maximum number of one plan's annotations that are removed concurrently.
 const CONCURRENT_ANNOTATION_WRITES: usize = 16;
 /// Delay before retrying a failed removal of an annotation.
 const ANNOTATION_RETRY_DELAY: Duration = Duration::from_millis(500);
 
+/// Takes the handled requests out of `plan` and removes them in the background, because admission webhooks can delay
+/// these writes. `state` must have stayed locked since the plan was made, or a finished removal could be repeated.
+pub fn start_removals(context: &Context, handle: &Arc<Handle>, state: &mut State, plan: &mut Plan) {
+    let Some(cluster) = state.cluster.clone() else { return };
+    let mut removals = Vec::new();
+    let rebalance = state.controller.rebalance_status().and_then(CompletedRequest::rebalance);
+    if let Some(done) = plan.restored.take().map(CompletedRequest::restore).or(rebalance)
+        && state.removing_requests.insert(None)
+    {
+        removals.push(finish_cluster_request(context.clone(), Arc::clone(handle), cluster, done).boxed());
+    }
+    for done in plan.wishes.drain(..) {
+        removals.push(remove_election_request(context.clone(), Arc::clone(handle), done).boxed());
+    }
+    for done in plan.answers.drain(..) {
+        if state.removing_requests.insert(Some(done.topic.clone())) {
+            removals.push(remove_handled_request(context.clone(), Arc::clone(handle), done).boxed());
+        }
+    }
+    if !removals.is_empty() {
+        tokio::spawn(
+            futures::stream::iter(removals).buffer_unordered(CONCURRENT_ANNOTATION_WRITES).collect::<()>(),
+        );
+    }
+}
+
+/// Returns the updated object. After a failure, it waits until the removal may be planned again.
+async fn ok_or_delay<K>(request: &HandledRequest<'_>, result: Result<K, Error>) -> Option<K> {
+    if let Err(error) = &result {
+        if !error.is_benign() {
+            let HandledRequest { namespace, name, annotation, .. } = request;
+            tracing::warn!(namespace, name, %error, "failed to remove the annotation {annotation}; retrying");
+        }
+        tokio::time::sleep(ANNOTATION_RETRY_DELAY).await;
+    }
+    result.ok()
+}
+
 /// Removes a KafkaTopic annotation that requests a one-time action, after the controller has handled the
 /// request.
-pub async fn remove_handled_request(
-    context: &Context,
-    handle: &Handle,
-    response: &HandledAnnotation,
-) -> Result<(), Error> {
-    let HandledAnnotation { topic, uid, annotation, value, placed } = response;
+async fn remove_handled_request(context: Context, handle: Arc<Handle>, response: HandledAnnotation) {
+    let HandledAnnotation { topic, uid, annotation, value, placed } = &response;
     let done = HandledRequest {
         namespace: &handle.name.0,
         name: topic,
@@ -45,21 +79,18 @@ pub async fn remove_handled_request(
         left: None,
     };
     let result = async {
-        pin_partitions(context, &done, placed).await?;
-        finish::<KafkaTopic>(context, &done).await
+        pin_partitions(&context, &done, placed).await?;
+        finish::<KafkaTopic>(&context, &done).await
     };
-    let result = result.await;
+    let updated = ok_or_delay(&done, result.await).await;
     let mut state = handle.state();
-    match result {
-        Ok(topic) => {
-            state.controller.take_topic_answer(Arc::new(topic));
-            Ok(())
-        }
-        Err(error) => {
-            state.controller.answer_failed(topic);
-            Err(error)
-        }
+    if let Some(updated) = updated {
+        state.controller.take_topic_answer(Arc::new(updated));
     }
+    state.removing_requests.remove(&Some(topic.clone()));
+    // Plan the topic again even after a success, because its other removals were skipped meanwhile.
+    state.controller.answer_failed(topic);
+    handle.wake_partitions.notify_one();
 }
 
 /// Excludes partitions from load balancing after a user has placed them with an assignment or reassignment
@@ -82,19 +113,8 @@ async fn pin_partitions(
     with_timeout(api.patch(done.name, &parameters, &Patch::Merge(body))).await.map(drop)
 }
 
-/// Removes handled or rejected leader election requests from the annotations of KafkaTopics. Runs in the
-/// background, so reconciles do not wait for it.
-pub async fn remove_election_requests(
-    context: Context,
-    handle: Arc<Handle>,
-    done: Vec<HandledElectionRequest>,
-) {
-    let all = futures::stream::iter(done).map(|done| remove_election_request(&context, &handle, done));
-    all.buffer_unordered(CONCURRENT_ANNOTATION_WRITES).for_each(|()| std::future::ready(())).await;
-    handle.wake_partitions.notify_one();
-}
-
-async fn remove_election_request(context: &Context, handle: &Handle, done: HandledElectionRequest) {
+/// Removes handled or rejected leader election requests from the annotation of a KafkaTopic.
+async fn remove_election_request(context: Context, handle: Arc<Handle>, done: HandledElectionRequest) {
     let HandledElectionRequest { name, uid, text, refused } = &done;
     // The operator remembers the election requests that it has handled, so that it does not run them twice.
     // Do not remember the rejected requests, so that the user can submit them again.
@@ -111,24 +131,19 @@ async fn remove_election_request(context: &Context, handle: &Handle, done: Handl
         carried_out: &carried_out.join(","),
         left: None,
     };
-    let topic = finish::<KafkaTopic>(context, &request).await;
-    if let Err(error) = &topic {
-        if !error.is_benign() {
-            tracing::warn!(topic = name, %error, "failed to remove the annotation {}; retrying", names::ELECT_LEADERS);
-        }
-        tokio::time::sleep(ANNOTATION_RETRY_DELAY).await;
-    }
+    let topic = ok_or_delay(&request, finish::<KafkaTopic>(&context, &request).await).await;
     let mut state = handle.state();
-    if let Ok(topic) = topic {
+    if let Some(topic) = topic {
         state.controller.take_topic_answer(Arc::new(topic));
     }
     state.controller.election_request_done(name);
+    handle.wake_partitions.notify_one();
 }
 
 /// A completed request in an annotation of the KafkaCluster, with the Event that reports it.
-pub struct CompletedRequest {
+struct CompletedRequest {
     /// Name of the annotation.
-    pub annotation: &'static str,
+    annotation: &'static str,
     value: String,
     reason: Reason,
     message: String,
@@ -136,26 +151,26 @@ pub struct CompletedRequest {
 
 impl CompletedRequest {
     /// Describes a declared etcd restore after all partitions have recovered their latest state.
-    pub fn restore(value: String) -> Self {
+    fn restore(value: String) -> Self {
         let message = "Recovery from the etcd restore is complete: every partition has the latest state that its replicas \
              knew. Passwords and ACLs that were revoked after the backup may be back";
         Self { annotation: names::RESTORED, value, reason: Reason::RestoreOver, message: message.to_owned() }
     }
 
     /// Describes a rebalance, if it has finished.
-    pub fn rebalance(status: RebalanceStatus) -> Option<Self> {
+    fn rebalance(status: RebalanceStatus) -> Option<Self> {
         let RebalanceStatus { reason, message, completed, .. } = status;
         Some(Self { annotation: names::REBALANCE, value: completed?, reason, message })
     }
 }
 
 /// Removes the annotation of a completed request from the KafkaCluster, and publishes its Event.
-pub async fn finish_cluster_request(
-    context: &Context,
-    handle: &Handle,
-    cluster: &KafkaCluster,
+async fn finish_cluster_request(
+    context: Context,
+    handle: Arc<Handle>,
+    cluster: Arc<KafkaCluster>,
     request: CompletedRequest,
-) -> Result<(), Error> {
+) {
     let done = HandledRequest {
         namespace: &handle.name.0,
         name: &handle.name.1,
@@ -165,11 +180,12 @@ pub async fn finish_cluster_request(
         carried_out: &request.value,
         left: None,
     };
-    let got = finish::<KafkaCluster>(context, &done).await?;
-    let about = got.object_ref(&());
-    handle.state().apply_cluster_response(got);
+    if let Some(updated) = ok_or_delay(&done, finish::<KafkaCluster>(&context, &done).await).await {
+        let about = updated.object_ref(&());
+        handle.state().apply_cluster_response(updated);
+        handle.wake_objects.notify_one();
+        context.publish_event(&about, EventType::Normal, request.reason, "Plan", request.message).await;
+    }
+    handle.state().removing_requests.remove(&None);
     handle.wake_partitions.notify_one();
-    handle.wake_objects.notify_one();
-    context.publish_event(&about, EventType::Normal, request.reason, "Plan", request.message).await;
-    Ok(())
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::sync::Mutex;
 
-use super::Handle;
+use crate::state::Handle;
 
 /// Delay after a run that has left work undone.
 const RETRY_DELAY: Duration = Duration::from_millis(250);
@@ -15,11 +15,6 @@ const RETRY_DELAY: Duration = Duration::from_millis(250);
 pub struct SideTask(Arc<Mutex<()>>);
 
 impl SideTask {
-    /// Returns whether no run is in progress.
-    pub fn is_idle(&self) -> bool {
-        self.0.try_lock().is_ok()
-    }
-
     /// Starts `work` unless a run is in progress. `work` returns whether it is complete. The end of a run wakes the
     /// partition reconciler, which finds any remaining work.
     pub fn start(&self, handle: &Arc<Handle>, work: impl Future<Output = bool> + Send + 'static) {

@@ -75,10 +75,12 @@ impl Matcher {
         automata: usize,
         budget: &mut Budget,
     ) -> Result<Option<Self>, Error> {
-        let Some(model) = Model::new(pattern) else { return Ok(None) };
-        let automata = if model.backtracks() { automata } else { 1 };
-        for bytes in [16 << 10, 128 << 10, MAX_PATTERN_BYTES] {
-            budget.spend(bytes / PATTERN_BYTES_PER_STEP * automata)?;
+        let Some(model) = Model::new(pattern, None) else { return Ok(None) };
+        let automata = automata.min(model.count_automata());
+        let mut charged = 0;
+        for bytes in [16 << 10, 48 << 10, 128 << 10, MAX_PATTERN_BYTES] {
+            budget.spend((bytes - charged) / PATTERN_BYTES_PER_STEP * automata)?;
+            charged = bytes;
             if let Some(regex) = build_regex(pattern, bytes, MAX_BACKTRACKS) {
                 let (name, short_text) = (shorten(source, 100), model.estimate(SHORT_TEXT));
                 return Ok(Some(Self { name, regex, model, short_text }));
@@ -93,12 +95,26 @@ impl Matcher {
             ..=SHORT_TEXT => Some(self.short_text),
             length => allowance.run(self.short_text.total(0), || self.model.estimate(length)),
         };
-        let worst = worst.ok_or_else(|| too_complex(&self.name))?;
-        let found = worst.count_backtracks(MAX_WORK).and_then(|limit| match limit {
-            MAX_BACKTRACKS.. => allowance.run(worst.total(MAX_BACKTRACKS), || self.regex.is_match(text).ok()),
-            _ => self.search_with_limit(text, limit, allowance).map(Some),
+        let found = worst.and_then(|worst| self.search(text, worst, allowance)).or_else(|| {
+            // This text may be far easier than the worst text of its length, but finding that out is slow.
+            let refine = || Some(Model::new(self.regex.as_str(), Some(text))?.estimate(text.len()));
+            let worst = allowance.run(MAX_WORK / 4.0, refine)??;
+            self.search(text, worst, allowance)
         });
-        found.ok_or_else(|| too_complex(&self.name))
+        found.map(Result::ok).ok_or_else(|| too_complex(&self.name))
+    }
+
+    /// Returns the library's result, or `None` if the search may take too much work.
+    fn search(
+        &self,
+        text: &str,
+        worst: WorstCase,
+        allowance: &mut Allowance,
+    ) -> Option<fancy_regex::Result<bool>> {
+        match worst.count_backtracks(MAX_WORK)? {
+            MAX_BACKTRACKS.. => allowance.run(worst.total(MAX_BACKTRACKS), || self.regex.is_match(text)),
+            limit => self.search_with_limit(text, limit, allowance).map(Ok),
+        }
     }
 
     /// Searches with a lowered backtracking limit. Returns `None` if that does not decide the search.

@@ -66,6 +66,13 @@ fn ordinary_patterns_decide_long_values() {
     for (pattern, bytes, end, matches) in [
         ("^.{1,65535}$", 60_000, "", true),
         ("^((?!<script).)*$", 15_000, "", true),
+        ("^((?!<[^>]*>).)*$", 17_000, "", true),
+        (r"^(?:(?!\s{2,}).)*$", 17_000, "", true),
+        (r"^(?:(?!\s{2,}).)*$", 9000, " ", false),
+        (r"^(?:(?!\$\{.*\})[\s\S])*$", 17_000, "", true),
+        ("[a-zA-Z0-9]{1000}", 500_000, "", false),
+        (r"^(?=.*\S).{1,5000}$", 5000, "", true),
+        (r"^(?=.*\S).{1,5000}$", 5000, "x", false),
         (r"^(?!\s*$).+", 100_000, "", true),
         (r"^(?!\s).*(?<!\s)$", 100_000, "x", true),
         (r"^(?!\s)(\w+\s?)*(?<!\s)$", 50_000, "x", true),
@@ -92,6 +99,20 @@ fn ordinary_patterns_accept_many_names() {
 }
 
 #[test]
+fn many_ordinary_patterns_compile() {
+    for (start, count, valid) in [
+        (r"(?i)^[\p{L}]+ [\p{L}]+\d", 25, "Émile Zola"),
+        (r"^(?=.*\p{Lu})(?=.*\p{Ll})(?=.*\p{N}).", 50, "Passw0rd"),
+    ] {
+        let patterns: Value =
+            (0..count).map(|n| json!({"pattern": format!("{start}{{0,{}}}$", n + 8)})).collect();
+        let schema = load(&json!({"allOf": patterns}));
+        schema.encode(1, &json!(valid).to_string(), None).unwrap();
+        assert!(schema.encode(1, r#""!""#, None).unwrap_err().0.contains("does not match"), "{start}");
+    }
+}
+
+#[test]
 fn rare_syntax_is_enforced() {
     for (pattern, valid, invalid) in [
         (r"^(a\1?){3}$", "aaa", "aa"),
@@ -109,6 +130,7 @@ fn work_without_backtracking_is_bounded() {
     let text = format!("aab{}z", "a".repeat(500_000));
     for pattern in [
         "^(?:(?=.*z).)*$",
+        "(?i)^(?:(?!A[AB]*y).)*$",
         r"b(a{99999})(?:(?=\1)a)*",
         "^(?:.(?<=^[ab]*))*",
         "a[ab]{9999}c",
@@ -138,7 +160,7 @@ fn endless_pattern_is_given_up() {
 
 #[test]
 fn compilation_is_bounded() {
-    for part in [r"(?i:\p{Any})", r"(?i:[ -\x{10FFFF}])", r"\pL\pL\pL\pL", r"\cA"] {
+    for part in [r"(?i:\p{Any})", r"(?i:\pL)", r"(?i:[ -\x{10FFFF}])", r"\pL\pL\pL\pL", r"\cA"] {
         let schema = json!({"pattern": part.repeat(4000)});
         assert!(validate(&schema, &json!("a")).contains("too complex"), "{part}");
     }

@@ -13,6 +13,8 @@ const NODE_STEPS: usize = 8;
 const UNICODE_CLASS_STEPS: usize = 200;
 /// Steps for making a class case-insensitive, which may visit every Unicode character.
 const CASE_FOLDING_STEPS: usize = 20_000;
+/// The same for a class of letters, digits and punctuation, which are about a tenth of all characters.
+const LETTER_FOLDING_STEPS: usize = 2000;
 
 fn count_any(text: &str, needles: &[&str]) -> usize {
     needles.iter().map(|needle| text.matches(needle).count()).sum()
@@ -96,11 +98,26 @@ impl<'a> Expansion<'a> {
 pub fn class_steps(inner: &str, ignores_case: bool) -> usize {
     let unicode = count_any(inner, &[r"\p", r"\P", r"\w", r"\W", r"\D", r"\S"]);
     let items = inner.strip_prefix('[').unwrap_or(inner);
-    let is_wide = unicode > 0 || count_any(items, &["[^", "[:^"]) > 0 || has_wide_range(items);
-    let foldings =
-        if ignores_case && is_wide { count_any(inner, &["[", r"\p", r"\P", "&&", "--", "~~"]) } else { 0 };
+    let is_wide = unicode > count_letter_classes(inner)
+        || count_any(items, &["[^", "[:^"]) > 0
+        || has_wide_range(items);
+    let folding_steps = if is_wide { CASE_FOLDING_STEPS } else { LETTER_FOLDING_STEPS };
+    let foldings = if ignores_case && (is_wide || unicode > 0) {
+        count_any(inner, &["[", r"\p", r"\P", "&&", "--", "~~"])
+    } else {
+        0
+    };
     // The ranges are sorted again after each item.
-    unicode * UNICODE_CLASS_STEPS + foldings * CASE_FOLDING_STEPS + inner.len().saturating_pow(2) / 1024
+    unicode * UNICODE_CLASS_STEPS + foldings * folding_steps + inner.len().saturating_pow(2) / 1024
+}
+
+/// Counts `\w` and general categories such as `\p{L}` or `\p{Nd}`, except the large category C.
+fn count_letter_classes(class: &str) -> usize {
+    let is_category = |rest: &&str| {
+        rest.trim_start_matches('{').starts_with(|first| "LMNPSZlmnpsz".contains(first))
+            && (!rest.starts_with('{') || rest.bytes().take(4).any(|byte| byte == b'}'))
+    };
+    class.matches(r"\w").count() + class.split(r"\p").skip(1).filter(is_category).count()
 }
 
 /// Returns whether a class has a range of thousands of characters. The parser has resolved hexadecimal escapes.

@@ -10,7 +10,7 @@
 use fancy_regex::internal::{
     AnalyzeContext, Info, OptimizeOptions, analyze, can_compile_as_anchored, optimize,
 };
-use fancy_regex::{Assertion, Expr, LookAround};
+use fancy_regex::{Assertion, Expr, LookAround, Regex};
 
 use super::compilation::{MAX_RECURSION, class_steps};
 
@@ -22,6 +22,8 @@ const MAX_CHOICES: f64 = 1e6;
 const MAX_STATES: f64 = 3e4;
 /// The library's count for a repetition without a maximum. It also serves as an unlimited length.
 const UNLIMITED: f64 = usize::MAX as f64;
+/// Maximum number of passes over a text to build a model for it.
+const MAX_PASSES: usize = 16;
 
 #[derive(Clone, Copy, Debug)]
 pub struct WorstCase {
@@ -52,23 +54,25 @@ pub struct Model {
 
 impl Model {
     /// Analyzes a pattern as the library does. Its expansion must have been charged.
-    pub fn new(pattern: &str) -> Option<Self> {
+    /// With a `text`, the model is tighter and holds only for that text.
+    pub fn new(pattern: &str, text: Option<&str>) -> Option<Self> {
         let mut tree = Expr::parse_tree(pattern).ok()?;
         let explicit_capture_group_0 = optimize(&mut tree, OptimizeOptions::default());
         let info = analyze(&tree, AnalyzeContext { explicit_capture_group_0, ..Default::default() }).ok()?;
-        let mut builder = Builder { root: &info, calls: Vec::new(), slots: 0.0 };
+        let mut builder = Builder { root: &info, calls: Vec::new(), slots: 0.0, text, passes: 0 };
         let root = builder.build(&info);
         Some(Self { root, is_anchored: can_compile_as_anchored(&tree.expr), slots: builder.slots })
     }
 
-    pub fn backtracks(&self) -> bool {
-        self.root.is_hard
+    /// Returns the most automata that the library builds.
+    pub fn count_automata(&self) -> usize {
+        self.root.count_automata(true)
     }
 
     /// Returns the worst case for a text of at most `length` bytes.
     pub fn estimate(&self, length: usize) -> WorstCase {
         let positions = length as f64 + 1.0;
-        if !self.backtracks() {
+        if !self.root.is_hard {
             return WorstCase {
                 path: INSTRUCTION + self.root.scan(positions, positions),
                 per_backtrack: 0.0,
@@ -120,9 +124,22 @@ struct Builder<'a> {
     /// The groups that are being expanded in place of a subroutine call.
     calls: Vec<usize>,
     slots: f64,
+    text: Option<&'a str>,
+    passes: usize,
 }
 
 impl Builder<'_> {
+    /// Returns the length in bytes of the text's longest run of a character or a class, if it is known.
+    fn measure_run(&mut self, expr: &Expr) -> Option<usize> {
+        let is_character = matches!(expr, Expr::Literal { .. } | Expr::Delegate { .. } | Expr::Any { .. });
+        let text = self.text.filter(|_| is_character && self.passes < MAX_PASSES)?;
+        self.passes += 1;
+        let mut character = String::new();
+        expr.to_str(&mut character, 0);
+        let runs = Regex::new(&format!("(?:{character})+")).ok()?;
+        runs.find_iter(text).try_fold(0, |longest, run| Some(run.ok()?.range().len().max(longest)))
+    }
+
     fn build(&mut self, info: &Info<'_>) -> Node {
         let mut children: Vec<_> = info.children.iter().map(|child| self.build(child)).collect();
         if let Expr::SubroutineCall(group) = *info.expr
@@ -131,6 +148,14 @@ impl Builder<'_> {
             self.calls.push(group);
             children.push(self.build(find_group(self.root, group).unwrap_or(self.root)));
             self.calls.pop();
+        }
+        // A look-ahead stops at its first character if the text lacks that character.
+        if let Expr::LookAround(body, LookAround::LookAhead | LookAround::LookAheadNeg) = info.expr
+            && let Expr::Concat(parts) = &**body
+            && parts.first().and_then(|first| self.measure_run(first)) == Some(0)
+            && let Some(body) = children.first_mut()
+        {
+            body.children.truncate(1);
         }
         let each = |field: fn(&Node) -> f64| children.iter().map(field);
         let (shortest, longest) = (each(|child| child.shortest), each(|child| child.longest));
@@ -146,13 +171,16 @@ impl Builder<'_> {
                 (Kind::Comparison(if *casei { 4.0 } else { 0.01 }), info.min_size.min(1) as f64, UNLIMITED)
             }
             Expr::Alt(_) => (Kind::Choice, shortest.fold(UNLIMITED, f64::min), longest.fold(0.0, f64::max)),
-            Expr::Repeat { lo, hi, .. } => {
+            Expr::Repeat { child, lo, hi, .. } => {
                 // The library accepts counts in the wrong order.
                 let (min, max, shortest) = (*lo.min(hi) as f64, *lo.max(hi) as f64, shortest.sum::<f64>());
+                // A repetition of one character fails at the end of the longest run.
+                let reach = self.measure_run(child).map_or(UNLIMITED, |run| run as f64 + 1.0);
+                let (min, max) = (min.min(reach), if max < UNLIMITED { max.min(reach) } else { max });
                 // The library does not detect empty iterations if its analysis rules them out.
                 let may_spin = shortest < 1.0 && info.children.iter().any(|child| child.min_size > 0);
                 let limit = if may_spin { max.min(min + MAX_CHOICES) } else { max };
-                (Kind::Repeat { min, max: limit }, shortest * min, longest.sum::<f64>() * max)
+                (Kind::Repeat { min, max: limit }, shortest * min, longest.sum::<f64>() * max.min(reach))
             }
             Expr::LookAround(_, LookAround::LookAhead | LookAround::LookAheadNeg) => (Kind::Atomic, 0.0, 0.0),
             Expr::LookAround(..) => {
@@ -240,6 +268,28 @@ impl Work {
 }
 
 impl Node {
+    /// Counts one automaton for each regular tail, and at worst one for each leaf elsewhere.
+    fn count_automata(&self, is_tail: bool) -> usize {
+        let count = |nodes: &[Self], is_tail| -> usize {
+            nodes.iter().map(|node| node.count_automata(is_tail)).sum()
+        };
+        match self.kind {
+            _ if self.children.is_empty() || (is_tail && !self.is_hard) => 1,
+            Kind::Sequence => {
+                let (head, tail) = self.split_tail(is_tail);
+                count(head, false) + usize::from(!tail.is_empty())
+            }
+            Kind::LookBehind { .. } => 3 * count(&self.children, false),
+            kind => count(&self.children, kind == Kind::Atomic),
+        }
+    }
+
+    /// Splits a sequence into the parts that are interpreted and the parts that one automaton matches.
+    fn split_tail(&self, is_tail: bool) -> (&[Self], &[Self]) {
+        let regular = self.children.iter().rev().take_while(|child| is_tail && !child.is_hard).count();
+        self.children.split_at(self.children.len() - regular)
+    }
+
     /// Counts the visits to an automaton's states, if the expression can start at `starts` of the text's `positions`.
     /// A state is visited at most once per position.
     fn scan(&self, starts: f64, positions: f64) -> f64 {
@@ -303,8 +353,7 @@ impl Node {
     }
 
     fn interpret_sequence(&self, mut place: Place, positions: f64) -> Work {
-        let regular = self.children.iter().rev().take_while(|child| place.is_tail && !child.is_hard).count();
-        let (head, tail) = self.children.split_at(self.children.len() - regular);
+        let (head, tail) = self.split_tail(place.is_tail);
         place.is_tail &= self.children.len() == 1;
         let mut work = Work::default();
         for child in head {

@@ -12,7 +12,7 @@ mod worst_case;
 use std::time::Instant;
 
 use fancy_regex::{Expr, Regex, RegexBuilder, RegexInput};
-use jsonschema_regex::{Search, analyze_pattern, search_form, to_rust_regex};
+use jsonschema_regex::{Search, analyze_pattern, search_form, split_leading_lookaheads, to_rust_regex};
 
 use self::worst_case::{Model, WorstCase};
 use crate::Error;
@@ -20,6 +20,11 @@ use crate::limits::{Budget, shorten};
 
 /// Maximum size of one compiled automaton, in bytes.
 pub const MAX_PATTERN_BYTES: usize = 1 << 20;
+/// The same for a pattern that `jsonschema` splits at its leading look-aheads. It ignores our limit for the parts.
+const MAX_SPLIT_PATTERN_BYTES: usize = 10 << 20;
+/// The size limits that a compilation tries in turn, in bytes.
+const SIZE_LIMITS: [usize; 7] =
+    [16 << 10, 48 << 10, 128 << 10, MAX_PATTERN_BYTES, 2 << 20, 4 << 20, MAX_SPLIT_PATTERN_BYTES];
 /// Maximum number of times that one search backtracks.
 pub const MAX_BACKTRACKS: usize = 20_000;
 /// Number of bytes of a compiled automaton that are charged as one step of the [`Budget`].
@@ -56,6 +61,8 @@ pub struct Matcher {
     /// The pattern as the schema spells it, shortened for error messages.
     name: String,
     regex: Regex,
+    /// The size limit within which `regex` compiled, in bytes.
+    bytes: usize,
     model: Model,
     short_text: WorstCase,
 }
@@ -65,7 +72,8 @@ impl Matcher {
     pub fn compile(source: &str, budget: &mut Budget) -> Result<Option<Self>, Error> {
         compilation::charge_parsing(source, budget)?;
         let Ok(tree) = Expr::parse_tree(source) else { return Ok(None) };
-        Self::build(source, source, compilation::charge_expansion(&tree.expr, budget)?, budget)
+        let automata = compilation::charge_expansion(&tree.expr, budget)?;
+        Self::build(source, source, automata, MAX_PATTERN_BYTES, budget)
     }
 
     /// Tries growing size limits and charges them, because a pattern of a few bytes can compile to a megabyte.
@@ -73,17 +81,18 @@ impl Matcher {
         source: &str,
         pattern: &str,
         automata: usize,
+        max_bytes: usize,
         budget: &mut Budget,
     ) -> Result<Option<Self>, Error> {
         let Some(model) = Model::new(pattern, None) else { return Ok(None) };
         let automata = automata.min(model.count_automata());
         let mut charged = 0;
-        for bytes in [16 << 10, 48 << 10, 128 << 10, MAX_PATTERN_BYTES] {
+        for bytes in SIZE_LIMITS.into_iter().take_while(|bytes| *bytes <= max_bytes) {
             budget.spend((bytes - charged) / PATTERN_BYTES_PER_STEP * automata)?;
             charged = bytes;
             if let Some(regex) = build_regex(pattern, bytes, MAX_BACKTRACKS) {
                 let (name, short_text) = (shorten(source, 100), model.estimate(SHORT_TEXT));
-                return Ok(Some(Self { name, regex, model, short_text }));
+                return Ok(Some(Self { name, regex, bytes, model, short_text }));
             }
         }
         Ok(None)
@@ -119,8 +128,7 @@ impl Matcher {
 
     /// Searches with a lowered backtracking limit. Returns `None` if that does not decide the search.
     fn search_with_limit(&self, text: &str, limit: usize, allowance: &mut Allowance) -> Option<bool> {
-        let regex =
-            allowance.run(MAX_WORK, || build_regex(self.regex.as_str(), MAX_PATTERN_BYTES, limit))??;
+        let regex = allowance.run(MAX_WORK, || build_regex(self.regex.as_str(), self.bytes, limit))??;
         let found = allowance.run(MAX_WORK, || regex.is_match(text).ok())?;
         // `\G` depends on where a search starts, so such a search cannot be split.
         if found.is_some() || regex.as_str().contains(r"\G") {
@@ -159,7 +167,9 @@ impl DryRun {
             (None, Some(Search::Collapsed(collapsed))) => collapsed.into(),
             (None, None) => translated,
         };
-        Ok(Matcher::build(source, &pattern, automata, budget)?.map(Box::new).map(Self::Regex))
+        let max_bytes =
+            split_leading_lookaheads(source).map_or(MAX_PATTERN_BYTES, |_| MAX_SPLIT_PATTERN_BYTES);
+        Ok(Matcher::build(source, &pattern, automata, max_bytes, budget)?.map(Box::new).map(Self::Regex))
     }
 
     /// Fails if searching `text` takes too much work.

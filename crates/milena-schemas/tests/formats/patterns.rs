@@ -46,6 +46,12 @@ fn ordinary_patterns_are_enforced() {
 }
 
 #[test]
+fn large_pattern_after_a_look_ahead_is_enforced() {
+    let schema = json!({"pattern": r"^(?=.*a)\p{L}[\p{L} ]{1,100}\p{L}$"});
+    assert!(validate(&schema, &json!("!")).contains("does not match"));
+}
+
+#[test]
 fn ambiguous_patterns_are_decided() {
     let (pattern, address) = (r"^(?!-)([a-z0-9]+-?)+$|^\S+@\S+$", "customersupportdepartment@example.com");
     let host = "(?=^.{1,253}$)^([a-z0-9]+[-.]?)+$";

@@ -23,8 +23,7 @@ pub const MAX_PATTERN_BYTES: usize = 1 << 20;
 /// The same for a pattern that `jsonschema` splits at its leading look-aheads. It ignores our limit for the parts.
 const MAX_SPLIT_PATTERN_BYTES: usize = 10 << 20;
 /// The size limits that a compilation tries in turn, in bytes.
-const SIZE_LIMITS: [usize; 7] =
-    [16 << 10, 48 << 10, 128 << 10, MAX_PATTERN_BYTES, 2 << 20, 4 << 20, MAX_SPLIT_PATTERN_BYTES];
+const SIZE_LIMITS: [usize; 5] = [16 << 10, 48 << 10, 128 << 10, MAX_PATTERN_BYTES, MAX_SPLIT_PATTERN_BYTES];
 /// Maximum number of times that one search backtracks.
 pub const MAX_BACKTRACKS: usize = 20_000;
 /// Number of bytes of a compiled automaton that are charged as one step of the [`Budget`].
@@ -88,8 +87,10 @@ impl Matcher {
         let automata = automata.min(model.count_automata());
         let mut charged = 0;
         for bytes in SIZE_LIMITS.into_iter().take_while(|bytes| *bytes <= max_bytes) {
-            budget.spend((bytes - charged) / PATTERN_BYTES_PER_STEP * automata)?;
-            charged = bytes;
+            // Usually only one part of a split pattern is large. The full charge would allow 2 such patterns per schema.
+            let size = bytes.min(MAX_PATTERN_BYTES);
+            budget.spend((size - charged) / PATTERN_BYTES_PER_STEP * automata)?;
+            charged = size;
             if let Some(regex) = build_regex(pattern, bytes, MAX_BACKTRACKS) {
                 let (name, short_text) = (shorten(source, 100), model.estimate(SHORT_TEXT));
                 return Ok(Some(Self { name, regex, bytes, model, short_text }));

@@ -46,8 +46,9 @@ fn ordinary_patterns_are_enforced() {
 }
 
 #[test]
-fn large_pattern_after_a_look_ahead_is_enforced() {
-    let schema = json!({"pattern": r"^(?=.*a)\p{L}[\p{L} ]{1,100}\p{L}$"});
+fn large_patterns_after_a_look_ahead_are_enforced() {
+    let pattern = |length| json!({"pattern": format!(r"^(?=.*a)\p{{L}}[\p{{L}} ]{{1,{length}}}\p{{L}}$")});
+    let schema = json!({"allOf": [pattern(100), pattern(110), pattern(120)]});
     assert!(validate(&schema, &json!("!")).contains("does not match"));
 }
 

@@ -24,7 +24,7 @@ jobs:
           - { name: packages, command: .ci/run all arm64 packages semver }
           - { name: fuzz, command: .ci/run all fuzz }
           - { name: new-seeds, command: PROPTEST_RNG_SEED=$GITHUB_RUN_ID MILENA_FAULT_CASES=2000 .ci/run all unit ignored }
-          - { name: differential, command: cargo build --locked --release && tests/differential/run --minutes 60 }
+          - { name: differential, command: cargo build --locked --release -p milena-broker && tests/differential/run --minutes 60 }
           - name: campaign
             command: >
               .ci/run all build images && tests/cluster/released target/released $(cat tests/compatibility/release) &&

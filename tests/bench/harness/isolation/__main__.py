@@ -103,7 +103,7 @@ def main() -> None:
     parser.add_argument("--dir", help="where the servers keep data")
     options = parser.parse_args()
     if not servers.KAFKA_TOOLS or not servers.BINARY.exists():
-        sys.exit(f"this needs MILENA_KAFKA_TOOLS, and {servers.BINARY} from `cargo build --release`")
+        sys.exit(f"this needs MILENA_KAFKA_TOOLS, and {servers.BINARY} from `cargo build --release -p milena-broker`")
     print(f"| p99 in ms | server | {' | '.join(COLUMNS)} | load | failures |\n{'|---' * (len(COLUMNS) + 4)}|")
     missed = []
     for row in (row for row in ROWS if re.search(options.rows, row.name)):

@@ -20,14 +20,18 @@ def test_isrs_change_during_an_upgrade_and_a_rollback(tmp_path, monkeypatch):
         cluster.run_operator()
 
     def replace_broker(number, program, operator=None):
+        """Returns how often the leaders had to write, to remove the broker from their ISRs."""
+        before = cluster.api_load()["broker writes"]
         cluster.plane.kill(f"demo-{number}")
         cluster.topics.wait_until_in_sync(down=[number])
+        writes = cluster.api_load()["broker writes"] - before
         cluster.topics.fill("other", 1, 100)
         monkeypatch.setattr(operated, "BINARY", program)
         cluster.start_brokers([number])
         if operator:
             run_operator(operator)
         cluster.topics.wait_until_in_sync()
+        return writes
 
     monkeypatch.setattr(operated, "BINARY", old_broker)
     monkeypatch.setattr(operated, "OPERATOR", old_operator)
@@ -35,6 +39,8 @@ def test_isrs_change_during_an_upgrade_and_a_rollback(tmp_path, monkeypatch):
         cluster.topics.create(["checked", "other"], 6)
         with cluster.checked_traffic("checked"):
             run_operator(new_operator)
+            # Earlier brokers wait for the operator to do this. On a slow machine, a confirmation can miss its timeout.
+            assert any(replace_broker(attempt % 3, old_broker) == 0 for attempt in range(20))
             for number in range(3):
                 replace_broker(number, new_broker)
             # The operator is rolled back in the middle of this broker's return.

@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use milena_crds::partition::Generation;
 use milena_internal::Endpoint;
-use tokio::io::{AsyncRead, AsyncReadExt as _};
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
@@ -58,8 +57,10 @@ impl Connections {
                     .internal
                     .map(|endpoint| (self.identity.clone(), endpoint, self.connected.clone()));
                 let confirmer = Confirmer::default();
-                let relay_to = process.relays_isr.then(|| (Arc::clone(handle), confirmer.clone()));
-                let task = tokio::spawn(keep_connected(gone, address, auth, relay_to, self.exits.clone()));
+                let relay_to = process.relays_isr.then(|| Arc::clone(handle));
+                let exits = self.exits.clone();
+                let task =
+                    tokio::spawn(keep_connected(gone, address, auth, relay_to, confirmer.clone(), exits));
                 self.held.insert(*broker, (process.clone(), confirmer, task));
             }
         }
@@ -106,40 +107,44 @@ pub async fn probe(address: SocketAddr) -> ProbeOutcome {
 /// refused reconnect does.
 ///
 /// `auth` has the keys for mutual authentication. A broker closes connections that do not authenticate.
-/// `relay_to` takes the broker's ISR changes and confirmations, if its release sends them.
+/// `relay_to` takes the broker's ISR changes, if its release sends them.
 pub async fn keep_connected(
     process: ExitedProcess,
     address: SocketAddr,
     auth: Option<(Identity, Endpoint, ConnectedBrokers)>,
-    relay_to: Option<(Arc<Handle>, Confirmer)>,
+    relay_to: Option<Arc<Handle>>,
+    confirmer: Confirmer,
     exits: mpsc::Sender<ExitedProcess>,
 ) {
+    let (broker, _) = process;
     let (mut connected, mut policy) = (false, ReconnectPolicy::default());
     loop {
         match probe(address).await {
             ProbeOutcome::Connected(stream) => {
                 connected = true;
                 let begun = Instant::now();
-                match &auth {
+                let ended = match &auth {
                     Some((identity, endpoint, presented)) => {
-                        match identity.authenticate(stream, process.0, *endpoint).await {
+                        match identity.authenticate(stream, broker, *endpoint).await {
                             Ok(stream) => {
-                                let _held = presented.hold(process.0);
+                                let _held = presented.hold(broker);
                                 match &relay_to {
-                                    Some((handle, confirmer)) => {
-                                        let ended = isr_relay::serve(stream, handle, confirmer).await;
-                                        tracing::debug!(broker = process.0, ?ended, "connection closed");
+                                    Some(handle) => isr_relay::serve(stream, handle, &confirmer).await,
+                                    None => {
+                                        isr_relay::serve_earlier_release(stream, broker, &confirmer).await
                                     }
-                                    None => until_closed(stream).await,
                                 }
                             }
-                            Err(error) => {
-                                tracing::debug!(broker = process.0, %error, "failed to authenticate the liveness connection to a broker")
-                            }
+                            Err(error) => Err(error),
                         }
                     }
-                    None => until_closed(stream).await,
-                }
+                    None => isr_relay::serve_earlier_release(stream, broker, &confirmer).await,
+                };
+                tracing::debug!(
+                    broker,
+                    ?ended,
+                    "the connection to a broker closed or failed to authenticate"
+                );
                 if let Some(pause) = policy.delay_after(begun.elapsed()) {
                     sleep(pause).await;
                 }
@@ -174,12 +179,6 @@ impl ReconnectPolicy {
     }
 }
 
-/// Waits until the peer closes the connection. No requests are sent, so no data is expected.
-async fn until_closed(mut stream: impl AsyncRead + Unpin) {
-    let mut byte = [0];
-    while matches!(stream.read(&mut byte).await, Ok(1..)) {}
-}
-
 #[cfg(test)]
 mod tests {
     use tokio::net::TcpListener;
@@ -193,7 +192,7 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let (exits, mut gone) = mpsc::channel(1);
-        let task = tokio::spawn(keep_connected((3, 7), address, None, None, exits));
+        let task = tokio::spawn(keep_connected((3, 7), address, None, None, Confirmer::default(), exits));
         // If the process still listens, a closed connection is reopened.
         drop(listener.accept().await.unwrap());
         let (stream, _) = listener.accept().await.unwrap();

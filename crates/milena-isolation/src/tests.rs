@@ -10,6 +10,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use futures::FutureExt as _;
 use parking_lot::{Mutex, MutexGuard, RwLock};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
@@ -93,6 +94,26 @@ fn control_work_continues_during_long_computations() {
 #[test]
 fn data_work_continues_during_bulk_work() {
     assert_isolated(&runtime(), GATE.write(), Work::Bulk, blocked_work, Work::Data);
+}
+
+#[test]
+fn data_work_waits_behind_only_one_send() {
+    let (runtime, gate) = (runtime(), GATE.write());
+    let blocked = send(&runtime, Work::Control, || aside(true, blocked_work));
+    until("turns are needed", || ASIDE_THREADS.load(Ordering::Relaxed) > 0);
+    let take_free_turn = |_| Work::Send.take_turn().now_or_never().flatten().unwrap();
+    let mut held: Vec<_> = (0..BLOCKING_THREADS / 2).map(take_free_turn).collect();
+    let classes = [Work::Send, Work::Send, Work::Send, Work::Data];
+    let mut waiting = classes.map(|class| Box::pin(futures::future::maybe_done(class.take_turn())));
+    let mut have_turns = || waiting.each_mut().map(|turn| turn.now_or_never().is_some());
+
+    assert_eq!(have_turns(), [false; 4]);
+    held.truncate(held.len() - 2);
+    assert_eq!(have_turns(), [true, false, false, true]);
+    held.clear();
+    assert_eq!(have_turns(), [true; 4]);
+    drop(gate);
+    assert_responds(blocked);
 }
 
 #[test]

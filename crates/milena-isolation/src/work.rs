@@ -7,7 +7,7 @@ use std::{
     task::Poll,
 };
 
-use tokio::sync::Semaphore;
+use tokio::sync::{Mutex, Semaphore, SemaphorePermit};
 
 use crate::{
     threads::{ASIDE_THREADS, aside, in_background, sizes},
@@ -17,6 +17,8 @@ use crate::{
 /// Handing over a thread's tasks takes a blocking thread. If none were left, no request would be served.
 static DATA_TURNS: LazyLock<Semaphore> =
     LazyLock::new(|| Semaphore::new(sizes().blocking_threads.div_ceil(2)));
+/// Held by the one send that waits for a data turn.
+static NEXT_SEND: Mutex<()> = Mutex::const_new(());
 static BULK_TURNS: LazyLock<Semaphore> = LazyLock::new(|| Semaphore::new(sizes().cores.max(2)));
 /// Large pieces of work that may wait in the scheduler's queues while those are long.
 static QUEUE_TURNS: LazyLock<Semaphore> = LazyLock::new(|| Semaphore::new(2 * sizes().cores));
@@ -44,16 +46,16 @@ pub enum Work {
     Bulk,
     /// A piece of a background job that runs on a connection. It runs at once, through [`in_background`].
     Background,
+    /// Data work that sends a file range. Only one send at a time waits for a turn, because a send can hold its turn
+    /// for many reads from the disk, and a queue of them would delay every append.
+    Send,
 }
 
 impl Work {
     /// Runs `future` in this class. It holds a turn only while it is polled, not while it waits for an event.
     pub async fn run<F: Future + Unpin>(self, mut future: F) -> F::Output {
         loop {
-            let turn = match self.turns() {
-                Some(turns) => turns.acquire().await.ok(),
-                None => None,
-            };
+            let turn = self.take_turn().await;
             let polled = poll_fn(|cx| {
                 let poll = || in_background(self == Work::Background, || Pin::new(&mut future).poll(cx));
                 Poll::Ready(aside(self == Work::Bulk, poll))
@@ -71,10 +73,22 @@ impl Work {
         self.run(futures::future::lazy(|_| work())).await
     }
 
+    pub(crate) async fn take_turn(self) -> Option<SemaphorePermit<'static>> {
+        let turns = self.turns()?;
+        if self == Work::Send {
+            if let Ok(turn) = turns.try_acquire() {
+                return Some(turn);
+            }
+            let _next = NEXT_SEND.lock().await;
+            return turns.acquire().await.ok();
+        }
+        turns.acquire().await.ok()
+    }
+
     fn turns(self) -> Option<&'static Semaphore> {
         match self {
             Work::Control | Work::Background => None,
-            Work::Data => (ASIDE_THREADS.load(Ordering::Relaxed) > 0).then(|| &*DATA_TURNS),
+            Work::Data | Work::Send => (ASIDE_THREADS.load(Ordering::Relaxed) > 0).then(|| &*DATA_TURNS),
             Work::Bulk => Some(&BULK_TURNS),
         }
     }

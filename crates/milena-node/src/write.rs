@@ -73,18 +73,21 @@ pub async fn write_frame_within(
 ) -> io::Result<()> {
     let mut unread = Unread::new(connection, node, budget, frame.memory());
     // Followers are few, and must not wait behind clients.
-    let work = if frame.has_files() && !connection.peer().is_broker() { Work::Data } else { Work::Control };
+    let takes_turns = frame.has_files() && !connection.peer().is_broker();
     // Set `TCP_CORK`, so that the small pieces of the frame before and after each file range do not each get
     // their own packet.
     let held_back = frame.has_files() && connection.hold_partial_packets(true);
     while !frame.is_empty() {
         let uses_sendfile = frame.file().is_some() && !connection.is_encrypted();
+        // An encrypted write also reads the file ranges that follow its first piece.
+        let may_read = uses_sendfile || connection.is_encrypted();
+        let work = if takes_turns && may_read { Work::Send } else { Work::Control };
         match work.call(|| connection.try_send(&mut frame)).await {
             Ok(written) => {
                 if share.is_used_up_by(if uses_sendfile { written / SENDFILE_DISCOUNT } else { written }) {
                     unread.charge();
                     yield_now().await;
-                    if work == Work::Data {
+                    if takes_turns {
                         give_way().await;
                     }
                 }

@@ -10,7 +10,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use futures::FutureExt as _;
+use futures::{FutureExt as _, StreamExt as _, stream::FuturesUnordered};
 use parking_lot::{Mutex, MutexGuard, RwLock};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
@@ -96,24 +96,34 @@ fn data_work_continues_during_bulk_work() {
     assert_isolated(&runtime(), GATE.write(), Work::Bulk, blocked_work, Work::Data);
 }
 
-#[test]
-fn data_work_waits_behind_only_one_send() {
+/// Queues work of these classes while all data turns are taken. Returns the positions in `classes`, in the order in
+/// which they get a turn.
+fn order_of_turns(classes: &[Work]) -> Vec<usize> {
     let (runtime, gate) = (runtime(), GATE.write());
     let blocked = send(&runtime, Work::Control, || aside(true, blocked_work));
     until("turns are needed", || ASIDE_THREADS.load(Ordering::Relaxed) > 0);
     let take_free_turn = |_| Work::Send.take_turn().now_or_never().flatten().unwrap();
     let mut held: Vec<_> = (0..BLOCKING_THREADS / 2).map(take_free_turn).collect();
-    let classes = [Work::Send, Work::Send, Work::Send, Work::Data];
-    let mut waiting = classes.map(|class| Box::pin(futures::future::maybe_done(class.take_turn())));
-    let mut have_turns = || waiting.each_mut().map(|turn| turn.now_or_never().is_some());
+    let queue = |(position, class): (usize, &Work)| class.take_turn().map(move |turn| (position, turn));
+    let mut waiting: FuturesUnordered<_> = classes.iter().enumerate().map(queue).collect();
+    assert!(waiting.next().now_or_never().is_none());
 
-    assert_eq!(have_turns(), [false; 4]);
-    held.truncate(held.len() - 2);
-    assert_eq!(have_turns(), [true, false, false, true]);
-    held.clear();
-    assert_eq!(have_turns(), [true; 4]);
+    held.pop();
+    let order = futures::executor::block_on(waiting.map(|(position, _)| position).collect());
     drop(gate);
     assert_responds(blocked);
+    order
+}
+
+#[test]
+fn data_work_passes_a_queue_of_sends() {
+    assert_eq!(order_of_turns(&[Work::Send, Work::Send, Work::Send, Work::Data]), [0, 3, 1, 2]);
+}
+
+#[test]
+fn sends_keep_half_of_a_queue_of_data_work() {
+    let classes = [[Work::Data; 2].as_slice(), &[Work::Send; 4], &[Work::Data]].concat();
+    assert_eq!(order_of_turns(&classes), [0, 1, 2, 3, 4, 6, 5]);
 }
 
 #[test]

@@ -3,7 +3,10 @@
 use std::{
     future::poll_fn,
     pin::Pin,
-    sync::{LazyLock, atomic::Ordering},
+    sync::{
+        LazyLock,
+        atomic::{AtomicUsize, Ordering},
+    },
     task::Poll,
 };
 
@@ -17,8 +20,10 @@ use crate::{
 /// Handing over a thread's tasks takes a blocking thread. If none were left, no request would be served.
 static DATA_TURNS: LazyLock<Semaphore> =
     LazyLock::new(|| Semaphore::new(sizes().blocking_threads.div_ceil(2)));
-/// Held by the one send that waits for a data turn.
-static NEXT_SEND: Mutex<()> = Mutex::const_new(());
+/// Sends wait here before they join the queue for a data turn.
+static SEND_ENTRANCE: Mutex<()> = Mutex::const_new(());
+static QUEUED_SENDS: AtomicUsize = AtomicUsize::new(0);
+static QUEUED_DATA: AtomicUsize = AtomicUsize::new(0);
 static BULK_TURNS: LazyLock<Semaphore> = LazyLock::new(|| Semaphore::new(sizes().cores.max(2)));
 /// Large pieces of work that may wait in the scheduler's queues while those are long.
 static QUEUE_TURNS: LazyLock<Semaphore> = LazyLock::new(|| Semaphore::new(2 * sizes().cores));
@@ -46,8 +51,8 @@ pub enum Work {
     Bulk,
     /// A piece of a background job that runs on a connection. It runs at once, through [`in_background`].
     Background,
-    /// Data work that sends a file range. Only one send at a time waits for a turn, because a send can hold its turn
-    /// for many reads from the disk, and a queue of them would delay every append.
+    /// Data work that sends a file range. Sends get only half of the places in the queue for a turn, because each can
+    /// hold its turn for many reads from the disk, and a long queue of them would delay every append.
     Send,
 }
 
@@ -75,13 +80,17 @@ impl Work {
 
     pub(crate) async fn take_turn(self) -> Option<SemaphorePermit<'static>> {
         let turns = self.turns()?;
-        if self == Work::Send {
-            if let Ok(turn) = turns.try_acquire() {
-                return Some(turn);
-            }
-            let _next = NEXT_SEND.lock().await;
-            return turns.acquire().await.ok();
+        if let Ok(turn) = turns.try_acquire() {
+            return Some(turn);
         }
+        let mut entrance = if self == Work::Send { Some(SEND_ENTRANCE.lock().await) } else { None };
+        let _queued = match self {
+            Work::Send => Some(Queued::count_in(&QUEUED_SENDS)),
+            Work::Data => Some(Queued::count_in(&QUEUED_DATA)),
+            Work::Control | Work::Bulk | Work::Background => None,
+        };
+        // The next send may follow at once while sends are no more than half of the queue.
+        entrance.take_if(|_| QUEUED_SENDS.load(Ordering::Relaxed) <= QUEUED_DATA.load(Ordering::Relaxed));
         turns.acquire().await.ok()
     }
 
@@ -91,5 +100,21 @@ impl Work {
             Work::Data | Work::Send => (ASIDE_THREADS.load(Ordering::Relaxed) > 0).then(|| &*DATA_TURNS),
             Work::Bulk => Some(&BULK_TURNS),
         }
+    }
+}
+
+/// Counts a piece of work as queued until it is dropped.
+struct Queued(&'static AtomicUsize);
+
+impl Queued {
+    fn count_in(count: &'static AtomicUsize) -> Queued {
+        count.fetch_add(1, Ordering::Relaxed);
+        Queued(count)
+    }
+}
+
+impl Drop for Queued {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::Relaxed);
     }
 }

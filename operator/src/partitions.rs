@@ -150,10 +150,8 @@ impl Task {
     /// responses back to the controller. Returns false if another reconcile is needed immediately.
     async fn reconcile(&mut self) -> bool {
         let begun = std::time::Instant::now();
-        exits::apply_queued(&self.handle, &mut self.exits, self.clock.now());
-        let confirmations = self.liveness.confirm_live_brokers(&self.last_brokers).await;
-        // A broker that has exited during that wait must not be elected.
-        exits::apply_queued(&self.handle, &mut self.exits, self.clock.now());
+        let apply_exits = || exits::apply_queued(&self.handle, &mut self.exits, self.clock.now());
+        let confirmations = self.liveness.confirm_live_brokers(&self.last_brokers, apply_exits).await;
         let Some((plan, PlanBasis { cluster, versions })) = self.plan(confirmations) else { return true };
         let is_idle = plan.chunks.is_empty();
         self.report(cluster.as_deref(), &plan);

@@ -23,12 +23,14 @@ spec:
   - name: retention
     expression: int(object.spec.?config[?'retention.ms'].orValue(dyn(0)))
   validations:
-  # The list has the topics of Milena's examples. Replace it with your own exceptions.
+  # The exceptions are the topics of Milena's examples. Replace them with your own.
   - message: a topic name must have the form team.name, in lowercase
     reason: Forbidden
     expression: >-
       !variables.isNew || variables.topic.matches('^[a-z]+[.][a-z0-9.-]+$') ||
-      variables.topic in ['sample', 'orders', 'Orders.v1', 'clicks', 'audit', 'baskets', 'control-iceberg']
+      (object.spec.cluster == 'production' && variables.topic == 'orders') ||
+      (object.spec.cluster in ['demo', 'default/demo'] &&
+      variables.topic in ['sample', 'Orders.v1', 'clicks', 'audit', 'baskets', 'control-iceberg'])
   # Without spec.replicas, the cluster's default.replication.factor applies.
   - message: a topic needs at least 3 replicas
     reason: Forbidden

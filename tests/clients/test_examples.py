@@ -47,7 +47,8 @@ def test_all_examples_pass_the_example_policies(plane):
     plane.apply(plane.run("helm", "template", "milena", CHART, *options))
     plane.kubectl("apply", "-f", EXAMPLES / "policy")
     wait.until(lambda: is_denied(replicas=1) and is_denied(config={"retention.mss": 1}), "the policies", every=0.5)
-    assert is_denied(cluster="production", topicName="audit", config={"retention.ms": -1})
+    assert is_denied(cluster="production", topicName="clicks") and is_denied(cluster="other", topicName="orders")
+    assert is_denied(cluster="production", topicName="team.audit", config={"retention.ms": -1})
     for namespace in NAMESPACES.values():
         plane.kubectl("create", "namespace", namespace)
 

@@ -27,6 +27,7 @@ mod cleaner;
 pub mod clock;
 mod config;
 mod deprecated;
+mod device;
 mod dir;
 mod epochs;
 mod error;

@@ -11,6 +11,7 @@
 //! pushes a page out of the cache. A reader may be as far ahead as it will read before the next [`horizon`] of cold
 //! bytes has passed, so more readers each get less, and a reader that leaves has nothing to give back.
 
+mod kernel;
 pub(crate) mod loader;
 mod streams;
 
@@ -23,6 +24,7 @@ use std::{
     },
 };
 
+pub(crate) use kernel::KernelWindow;
 pub(crate) use streams::{SequentialFile, Streams};
 
 use crate::{num::to_u64, reader::LogReader};

@@ -19,7 +19,10 @@ use super::{
     free_space::{FreeSpace, Space},
     sync_failed,
 };
-use crate::{error::StorageError, flusher::Flusher, fs, log::Shared, segment::Segment, writeback::WriteBack};
+use crate::{
+    error::StorageError, flusher::Flusher, fs, log::Shared, read_ahead::KernelWindow, segment::Segment,
+    writeback::WriteBack,
+};
 
 /// Callback that runs once, on the thread that detected the failure.
 type Listener = Box<dyn Fn() + Send + Sync>;
@@ -39,6 +42,7 @@ pub(crate) struct Disk {
     write_back: WriteBack,
     free_space: FreeSpace,
     pub(crate) cache_probes: CacheProbes,
+    pub(crate) kernel_window: KernelWindow,
     /// Whether the maximum timestamps in all batch headers are right.
     pub(crate) has_checked_timestamps: AtomicBool,
     supports_syncfs: bool,
@@ -60,6 +64,7 @@ impl Disk {
             written: AtomicBool::new(false),
             has_checked_timestamps: AtomicBool::new(false),
             write_back: WriteBack::new(&root),
+            kernel_window: KernelWindow::of(&root),
             root,
             opened: Instant::now(),
             failure: OnceLock::new(),

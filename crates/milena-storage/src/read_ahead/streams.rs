@@ -9,7 +9,7 @@ use std::{
 
 use parking_lot::Mutex;
 
-use super::{CLOCK, MIN_READ_BYTES, Mode, count_cold_read, horizon, loader};
+use super::{CLOCK, KernelWindow, MIN_READ_BYTES, Mode, count_cold_read, horizon, loader};
 use crate::{fs, num::to_u64, segment::SegmentSource};
 
 /// Maximum number of readers that are tracked per file.
@@ -158,19 +158,21 @@ impl Streams {
 pub(crate) struct SequentialFile {
     file: Arc<File>,
     size: u64,
-    streams: Streams,
+    /// `None` if the file is left to the kernel.
+    streams: Option<Streams>,
 }
 
 impl SequentialFile {
     pub(crate) fn new(file: Arc<File>, size: u64) -> SequentialFile {
-        SequentialFile { file, size, streams: Streams::default() }
+        let streams = (!KernelWindow::of(&file).is_faster_for(size)).then(Streams::default);
+        SequentialFile { file, size, streams }
     }
 }
 
 impl SegmentSource for SequentialFile {
     fn read_range(&self, position: u64, len: usize, buffer: &mut Vec<u8>) -> io::Result<usize> {
-        if Mode::current() != Mode::Off {
-            self.streams.note_read(&self.file, position..position.saturating_add(to_u64(len)), self.size);
+        if let Some(streams) = self.streams.as_ref().filter(|_| Mode::current() != Mode::Off) {
+            streams.note_read(&self.file, position..position.saturating_add(to_u64(len)), self.size);
         }
         self.file.read_range(position, len, buffer)
     }

@@ -18,7 +18,7 @@ const TAIL_BYTES: u64 = 4 << 20;
 impl LogReader {
     /// Records that the bytes in `range` of `segment` are about to be read. The segment ends at offset `segment_end`.
     pub(super) fn note_read(&self, segment: &Segment, segment_end: i64, range: Range<u64>) {
-        if range.end.saturating_sub(range.start) < MIN_READ_BYTES {
+        if range.end.saturating_sub(range.start) < MIN_READ_BYTES || self.is_left_to_kernel(segment) {
             return;
         }
         // The replay of a small log is also near its end, but starts at position 0.
@@ -77,10 +77,17 @@ impl LogReader {
             return segment.position_before(offset).map(drop);
         }
         let Some(BatchLocation { segment, batch, end, limit }) = self.find(offset)? else { return Ok(()) };
+        if self.is_left_to_kernel(&segment) {
+            return Ok(());
+        }
         let wanted_to = batch.position.saturating_add(max_bytes).max(batch.end());
         let to = if wanted_to < limit { end_of_batches(&segment, &batch, wanted_to, end)?.0 } else { limit };
         segment.streams.load_expected(&segment.file()?, batch.position..to);
         Ok(())
+    }
+
+    fn is_left_to_kernel(&self, segment: &Segment) -> bool {
+        self.shared.disk.get().is_some_and(|disk| disk.kernel_window.is_faster_for(segment.size()))
     }
 
     fn is_write_back_behind(&self) -> bool {

@@ -5,9 +5,7 @@ use std::{
     sync::atomic::{AtomicU64, Ordering::Relaxed},
 };
 
-use rustix::fs::{fstat, major, minor};
-
-use crate::num::to_u64;
+use crate::{device, num::to_u64};
 
 /// By default, Linux lets the memory of a machine or a container, divided by this number, be dirty.
 const DIRTY_DIVISOR: u64 = 5;
@@ -25,7 +23,9 @@ impl Backlog {
     /// Creates an empty backlog for the disk that holds `root`.
     pub(super) fn new(root: &File) -> Backlog {
         let memory = milena_system::available_memory().map_or(u64::MAX, to_u64);
-        let limit = device_limit(root).unwrap_or(u64::MAX).min(memory / DIRTY_DIVISOR).max(MIN_LIMIT);
+        // Linux has shown the device's own limit since 6.2. It also reflects `vm.dirty_bytes`.
+        let limit =
+            device::setting(root, "max_bytes").unwrap_or(u64::MAX).min(memory / DIRTY_DIVISOR).max(MIN_LIMIT);
         Backlog { bytes: AtomicU64::new(0), limit }
     }
 
@@ -52,11 +52,4 @@ impl Backlog {
         let percent = self.bytes.load(Relaxed).saturating_mul(100).checked_div(self.limit);
         percent.and_then(|percent| u32::try_from(percent).ok()).unwrap_or(u32::MAX)
     }
-}
-
-/// Returns the device's own limit, which Linux has shown since 6.2. It also reflects `vm.dirty_bytes`.
-fn device_limit(root: &File) -> Option<u64> {
-    let device = fstat(root).ok()?.st_dev;
-    let path = format!("/sys/class/bdi/{}:{}/max_bytes", major(device), minor(device));
-    std::fs::read_to_string(path).ok()?.trim().parse().ok()
 }

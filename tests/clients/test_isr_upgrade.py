@@ -19,10 +19,10 @@ def test_isrs_change_during_an_upgrade_and_a_rollback(tmp_path, monkeypatch):
         monkeypatch.setattr(operated, "OPERATOR", program)
         cluster.run_operator()
 
-    def replace_broker(number, program, operator=None):
+    def replace_broker(number, program, operator=None, is_graceful=False):
         """Returns how often the leaders had to write, to remove the broker from their ISRs."""
         before = cluster.api_load()["broker writes"]
-        cluster.plane.kill(f"demo-{number}")
+        (cluster.stop if is_graceful else cluster.plane.kill)(f"demo-{number}")
         cluster.topics.wait_until_in_sync(down=[number])
         writes = cluster.api_load()["broker writes"] - before
         cluster.topics.fill("other", 1, 100)
@@ -40,7 +40,10 @@ def test_isrs_change_during_an_upgrade_and_a_rollback(tmp_path, monkeypatch):
         with cluster.checked_traffic("checked"):
             run_operator(new_operator)
             # Earlier brokers wait for the operator to do this. On a slow machine, a confirmation can miss its timeout.
-            assert any(replace_broker(attempt % 3, old_broker) == 0 for attempt in range(20))
+            for is_graceful in (False, True):
+                assert 0 in (replace_broker(attempt % 3, old_broker, is_graceful=is_graceful) for attempt in range(10))
+            # They still add a returning broker themselves, so the metric does count their writes.
+            assert cluster.api_load()["broker writes"] > 0
             for number in range(3):
                 replace_broker(number, new_broker)
             # The operator is rolled back in the middle of this broker's return.

@@ -80,7 +80,7 @@ pub async fn write_frame_within(
     while !frame.is_empty() {
         let uses_sendfile = frame.file().is_some() && !connection.is_encrypted();
         // An encrypted write also reads the file ranges that follow its first piece.
-        let may_read = uses_sendfile || connection.is_encrypted();
+        let may_read = frame.file().is_some() || connection.is_encrypted();
         let work = if takes_turns && may_read { Work::Send } else { Work::Control };
         match work.call(|| connection.try_send(&mut frame)).await {
             Ok(written) => {

@@ -4,8 +4,8 @@ use std::fs::File;
 
 use crate::device;
 
-/// Size of the kernel's window in bytes from which it keeps at least as much in flight as the loader.
-const LARGE_WINDOW: u64 = 1 << 20;
+/// Size of the kernel's window in bytes from which its two windows in flight exceed the loader's maximum.
+const LARGE_WINDOW: u64 = 2 << 20;
 
 /// A device's `read_ahead_kb`, in bytes.
 #[derive(Clone, Copy, Debug)]
@@ -14,7 +14,7 @@ pub(crate) struct KernelWindow(u64);
 impl KernelWindow {
     /// Returns the window of the device that holds `file`, or an empty one if it is unknown.
     pub(crate) fn of(file: &File) -> KernelWindow {
-        KernelWindow(device::setting(file, "read_ahead_kb").unwrap_or(0).saturating_mul(1024))
+        KernelWindow(device::read_ahead_bytes(file).unwrap_or(0))
     }
 
     /// Returns whether the kernel reads a file of this size faster alone, because hints would replace its larger
@@ -32,7 +32,7 @@ mod tests {
     fn only_files_that_fill_a_large_window_are_left_to_the_kernel() {
         let is_faster =
             |(window_kib, file_kib): (u64, u64)| KernelWindow(window_kib << 10).is_faster_for(file_kib << 10);
-        let cases = [(0, 1 << 20), (512, 1 << 20), (4096, 4095), (4096, 4096), (1024, 1 << 20)];
+        let cases = [(0, 1 << 20), (1024, 1 << 20), (4096, 4095), (4096, 4096), (2048, 1 << 20)];
         assert_eq!(cases.map(is_faster), [false, false, false, true, true]);
     }
 }

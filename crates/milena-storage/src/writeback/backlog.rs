@@ -25,7 +25,7 @@ impl Backlog {
         let memory = milena_system::available_memory().map_or(u64::MAX, to_u64);
         // Linux has shown the device's own limit since 6.2. It also reflects `vm.dirty_bytes`.
         let limit =
-            device::setting(root, "max_bytes").unwrap_or(u64::MAX).min(memory / DIRTY_DIVISOR).max(MIN_LIMIT);
+            device::max_dirty_bytes(root).unwrap_or(u64::MAX).min(memory / DIRTY_DIVISOR).max(MIN_LIMIT);
         Backlog { bytes: AtomicU64::new(0), limit }
     }
 

@@ -3,7 +3,7 @@
 //!
 //! - [`Streams`] finds the sequential readers of one file, and reads ahead of them.
 //! - [`ReadAhead`] serves a reader of several logs, and overlaps their lookups and reads.
-//! - The [`loader`] does the I/O for both, with a fixed maximum in flight.
+//! - The [`loader`] does the I/O for both, with only as much in flight as the disk needs.
 //!
 //! No reader waits for the loader. A reader that overtakes it reads from the disk itself, and reports any error.
 //!
@@ -11,6 +11,7 @@
 //! pushes a page out of the cache. A reader may be as far ahead as it will read before the next [`horizon`] of cold
 //! bytes has passed, so more readers each get less, and a reader that leaves has nothing to give back.
 
+mod depth;
 mod kernel;
 pub(crate) mod loader;
 mod streams;

@@ -1,25 +1,25 @@
 //! The threads that load file ranges into the page cache.
 //!
-//! Each thread waits for one piece at a time, so the number of threads bounds the bytes in flight, and with them the
-//! delay for the disk's other users.
+//! Each thread waits for one piece at a time, so the number of busy threads bounds the bytes in flight.
 
 use std::{
     collections::VecDeque,
     fs::File,
     ops::Range,
     sync::{Arc, Weak},
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
-use super::horizon;
+use super::{
+    depth::{MAX_DEPTH, QueueDepth},
+    horizon,
+};
 use crate::fs;
 
 /// Size of one hint in bytes. Linux shortens a larger hint to the device's `read_ahead_kb` or request size.
 const PIECE_BYTES: u64 = 128 << 10;
-/// Maximum number of threads. Their 3 MiB in flight fill a volume of 250 MB/s at a latency of 10 ms.
-const MAX_THREADS: usize = 24;
 /// Time after which an idle thread exits.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -48,11 +48,24 @@ struct State {
     tasks: VecDeque<Task>,
     queued_bytes: u64,
     threads: usize,
+    busy_threads: usize,
+    depth: QueueDepth,
 }
 
 impl State {
     const fn new() -> State {
-        State { tasks: VecDeque::new(), queued_bytes: 0, threads: 0 }
+        State {
+            tasks: VecDeque::new(),
+            queued_bytes: 0,
+            threads: 0,
+            busy_threads: 0,
+            depth: QueueDepth::new(),
+        }
+    }
+
+    /// Returns whether another thread should start a task.
+    fn has_work(&self) -> bool {
+        !self.tasks.is_empty() && self.busy_threads < self.depth.get()
     }
 
     /// Queues a task unless `limit` bytes are waiting already.
@@ -118,7 +131,7 @@ fn submit(task: Task) -> bool {
 
 /// Wakes or starts one thread if a task is waiting. That thread does the same for the next task.
 fn wake_thread(state: &mut MutexGuard<'_, State>) {
-    if state.tasks.is_empty() || HAS_WORK.notify_one() || state.threads >= MAX_THREADS {
+    if !state.has_work() || HAS_WORK.notify_one() || state.threads >= MAX_DEPTH {
         return;
     }
     state.threads += 1;
@@ -131,13 +144,14 @@ fn wake_thread(state: &mut MutexGuard<'_, State>) {
 fn work() {
     let mut state = STATE.lock();
     loop {
-        let Some(task) = state.pop() else {
-            if HAS_WORK.wait_for(&mut state, IDLE_TIMEOUT).timed_out() && state.tasks.is_empty() {
+        let Some(task) = state.has_work().then(|| state.pop()).flatten() else {
+            if HAS_WORK.wait_for(&mut state, IDLE_TIMEOUT).timed_out() && !state.has_work() {
                 state.threads -= 1;
                 return;
             }
             continue;
         };
+        state.busy_threads += 1;
         wake_thread(&mut state);
         MutexGuard::unlocked(&mut state, || match task {
             Task::Load((file, piece)) => {
@@ -147,6 +161,7 @@ fn work() {
             }
             Task::Run(lookup, _) => lookup(),
         });
+        state.busy_threads -= 1;
     }
 }
 
@@ -157,7 +172,7 @@ fn first_piece(range: &Range<u64>) -> Range<u64> {
 
 /// Loads a piece. If it is not in the page cache, calls `on_miss` and waits for the disk.
 fn load_piece(file: &File, piece: Range<u64>, on_miss: impl FnOnce()) {
-    let last = piece.end.saturating_sub(1);
+    let (last, start) = (piece.end.saturating_sub(1), Instant::now());
     // The hint comes first, because a probe of a missing page would start a separate request for it.
     fs::read_ahead(file, &piece);
     if fs::is_in_memory(file, last) {
@@ -165,6 +180,7 @@ fn load_piece(file: &File, piece: Range<u64>, on_miss: impl FnOnce()) {
     }
     on_miss();
     let _ = fs::read_at(file, last, 1, &mut Vec::new());
+    STATE.lock().depth.on_piece_loaded(start.elapsed());
 }
 
 #[cfg(test)]
@@ -196,6 +212,16 @@ mod tests {
         let pieces: Vec<_> = std::iter::from_fn(|| pop_piece(&mut state)).collect();
         assert_eq!(pieces, [100..128, 128..256, 256..384, 384..400, 0..50]);
         assert_eq!(state.queued_bytes, 0);
+    }
+
+    #[test]
+    fn tasks_wait_while_the_depth_is_used_up() {
+        let mut state = State::new();
+        state.push(Task::Load(extent(0..512)), u64::MAX);
+        state.busy_threads = state.depth.get();
+        assert!(!state.has_work());
+        state.busy_threads -= 1;
+        assert!(state.has_work());
     }
 
     #[test]

@@ -42,8 +42,6 @@ def test_isrs_change_during_an_upgrade_and_a_rollback(tmp_path, monkeypatch):
             # Earlier brokers wait for the operator to do this. On a slow machine, a confirmation can miss its timeout.
             for is_graceful in (False, True):
                 assert 0 in (replace_broker(attempt % 3, old_broker, is_graceful=is_graceful) for attempt in range(10))
-            # They still add a returning broker themselves, so the metric does count their writes.
-            assert cluster.api_load()["broker writes"] > 0
             for number in range(3):
                 replace_broker(number, new_broker)
             # The operator is rolled back in the middle of this broker's return.

@@ -3,7 +3,7 @@
 //!
 //! - [`Streams`] finds the sequential readers of one file, and reads ahead of them.
 //! - [`ReadAhead`] serves a reader of several logs, and overlaps their lookups and reads.
-//! - The [`loader`] does the I/O for both, with only as much in flight as the disk needs.
+//! - The [`loader`] does the I/O for both, and limits its share of the disk's queue.
 //!
 //! No reader waits for the loader. A reader that overtakes it reads from the disk itself, and reports any error.
 //!

@@ -4,8 +4,8 @@ use std::fs::File;
 
 use crate::device;
 
-/// Size of the kernel's window in bytes from which its two windows in flight exceed the loader's maximum.
-const LARGE_WINDOW: u64 = 2 << 20;
+/// Smallest window that is left to the kernel, in bytes. At its lowest depth, the loader is slower than such a window.
+const LARGE_WINDOW: u64 = 1 << 20;
 
 /// A device's `read_ahead_kb`, in bytes.
 #[derive(Clone, Copy, Debug)]
@@ -32,7 +32,7 @@ mod tests {
     fn only_files_that_fill_a_large_window_are_left_to_the_kernel() {
         let is_faster =
             |(window_kib, file_kib): (u64, u64)| KernelWindow(window_kib << 10).is_faster_for(file_kib << 10);
-        let cases = [(0, 1 << 20), (1024, 1 << 20), (4096, 4095), (4096, 4096), (2048, 1 << 20)];
+        let cases = [(0, 1 << 20), (512, 1 << 20), (4096, 4095), (4096, 4096), (1024, 1 << 20)];
         assert_eq!(cases.map(is_faster), [false, false, false, true, true]);
     }
 }

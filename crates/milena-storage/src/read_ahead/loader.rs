@@ -178,9 +178,10 @@ fn load_piece(file: &File, piece: Range<u64>, on_miss: impl FnOnce()) {
     if fs::is_in_memory(file, last) {
         return;
     }
+    let depth = STATE.lock().depth.get();
     on_miss();
     let _ = fs::read_at(file, last, 1, &mut Vec::new());
-    STATE.lock().depth.on_piece_loaded(start.elapsed());
+    STATE.lock().depth.on_piece_loaded(depth, start.elapsed());
 }
 
 #[cfg(test)]

@@ -91,13 +91,13 @@ class Connection:
         return answer[4:]
 
     def read(self, size):
-        data = b""
+        data = bytearray()
         while len(data) < size:
-            more = self.socket.recv(size - len(data))
+            more = self.socket.recv(min(size - len(data), 1 << 20))
             if not more:
                 raise ConnectionError("closed by the broker")
             data += more
-        return data
+        return bytes(data)
 
     def is_closed(self):
         """Waits for the broker to close the connection, discarding any data."""

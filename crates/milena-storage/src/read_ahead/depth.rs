@@ -9,12 +9,12 @@ use crate::num::to_u64;
 
 /// Highest depth. Its 3 MiB fill a volume of 250 MB/s at a latency of 10 ms.
 pub(super) const MAX_DEPTH: usize = 24;
-/// Lowest depth. The kernel's own read-ahead keeps as much in flight with its default window.
+/// Lowest depth. With its default window, the kernel keeps as much in flight for one reader.
 const MIN_DEPTH: usize = 2;
 /// Lowest target latency.
 const HARMLESS_LATENCY: Duration = Duration::from_millis(20);
-/// Number of consecutive pieces of which the slowest is a sample of the disk's latency. A single piece can look too
-/// fast, because a reader has requested it earlier.
+/// Number of consecutive pieces per latency sample. The slowest piece counts, because a piece that a reader has already
+/// requested looks too fast.
 const SAMPLE_PIECES: u32 = 8;
 
 /// The limit on pieces in flight.

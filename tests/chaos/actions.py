@@ -87,8 +87,8 @@ def refuse_change(cluster, step):
 
 @contextlib.contextmanager
 def restart_brokers(cluster, _step):
-    """Changes a config that needs a rolling restart."""
-    toggle(cluster.spec["config"], "group.max.size", 1000, 1001)
+    """Changes a config that needs a rolling restart, and that a mirror does not compare with its source."""
+    toggle(cluster.spec["config"], "max.incremental.fetch.session.cache.slots", 1001, 1002)
     cluster.apply("demo")
     yield
 

@@ -332,6 +332,11 @@ pub(crate) fn read_ahead(file: &File, range: &Range<u64>) {
     milena_system::read_ahead(file, range.start, len);
 }
 
+/// Asks the kernel to remove a range of a file from the page cache. Dirty pages stay.
+pub(crate) fn evict(file: &File, range: &Range<u64>) {
+    milena_system::evict(file, range.start, range.end.saturating_sub(range.start));
+}
+
 /// Writes `head` followed by `rest` at `position`, with a single system call if possible.
 pub(crate) fn write_at(file: &File, position: u64, head: &[u8], rest: &[u8]) -> io::Result<()> {
     let total = head.len().saturating_add(rest.len());

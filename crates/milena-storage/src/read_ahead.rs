@@ -14,6 +14,7 @@
 mod depth;
 mod kernel;
 pub(crate) mod loader;
+mod recent;
 mod streams;
 
 use std::{
@@ -42,7 +43,8 @@ const FIRST_WINDOW: u64 = 8 << 20;
 /// after all lookups, and could be evicted before that.
 const ROUND_HORIZONS: u64 = 2;
 
-static HORIZON: AtomicU64 = AtomicU64::new(MAX_HORIZON);
+/// The memory limit of this process in bytes, including its page cache.
+static MEMORY_LIMIT: AtomicU64 = AtomicU64::new(u64::MAX);
 /// The cold bytes of this process.
 static CLOCK: AtomicU64 = AtomicU64::new(0);
 
@@ -90,12 +92,17 @@ pub fn read_ahead_if<T>(is_wanted: fn() -> bool, work: impl FnOnce() -> T) -> T 
 
 /// Fits the read-ahead of all logs of this process to a memory limit in bytes, which includes the page cache.
 pub fn limit_read_ahead(memory_limit: usize) {
-    HORIZON.store((to_u64(memory_limit) / HORIZON_DIVISOR).min(MAX_HORIZON), Relaxed);
+    MEMORY_LIMIT.store(to_u64(memory_limit), Relaxed);
 }
 
 /// Returns the number of cold bytes within which loaded records must be read.
 fn horizon() -> u64 {
-    HORIZON.load(Relaxed)
+    (MEMORY_LIMIT.load(Relaxed) / HORIZON_DIVISOR).min(MAX_HORIZON)
+}
+
+/// Returns the number of bytes that [`recent`] pieces may occupy in the page cache.
+fn max_recent_bytes() -> u64 {
+    MEMORY_LIMIT.load(Relaxed) / 2
 }
 
 fn count_cold_read(bytes: u64) {

@@ -78,6 +78,9 @@ pub fn is_in_memory(_: &File, _: u64) -> bool {
 /// Does nothing, because there is no portable way to request read-ahead.
 pub fn read_ahead(_: &File, _: u64, _: usize) {}
 
+/// Does nothing. The range stays in the page cache.
+pub fn evict(_: &File, _: u64, _: u64) {}
+
 /// Does nothing. The file stays in the page cache.
 ///
 /// # Errors

@@ -14,7 +14,8 @@ use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use super::{
     depth::{MAX_DEPTH, QueueDepth},
-    horizon,
+    horizon, max_recent_bytes,
+    recent::RecentPieces,
 };
 use crate::fs;
 
@@ -27,7 +28,7 @@ static STATE: Mutex<State> = Mutex::new(State::new());
 static HAS_WORK: Condvar = Condvar::new();
 
 /// A range of a file. It does not keep the file open, because a deleted segment must free its space.
-type Extent = (Weak<File>, Range<u64>);
+pub(super) type Extent = (Weak<File>, Range<u64>);
 
 enum Task {
     Load(Extent),
@@ -50,6 +51,7 @@ struct State {
     threads: usize,
     busy_threads: usize,
     depth: QueueDepth,
+    recent: RecentPieces,
 }
 
 impl State {
@@ -60,6 +62,7 @@ impl State {
             threads: 0,
             busy_threads: 0,
             depth: QueueDepth::new(),
+            recent: RecentPieces::new(),
         }
     }
 
@@ -171,7 +174,7 @@ fn first_piece(range: &Range<u64>) -> Range<u64> {
 }
 
 /// Loads a piece. If it is not in the page cache, calls `on_miss` and waits for the disk.
-fn load_piece(file: &File, piece: Range<u64>, on_miss: impl FnOnce()) {
+fn load_piece(file: &Arc<File>, piece: Range<u64>, on_miss: impl FnOnce()) {
     let (last, start) = (piece.end.saturating_sub(1), Instant::now());
     // The hint comes first, because a probe of a missing page would start a separate request for it.
     fs::read_ahead(file, &piece);
@@ -181,7 +184,15 @@ fn load_piece(file: &File, piece: Range<u64>, on_miss: impl FnOnce()) {
     let depth = STATE.lock().depth.get();
     on_miss();
     let _ = fs::read_at(file, last, 1, &mut Vec::new());
-    STATE.lock().depth.on_piece_loaded(depth, start.elapsed());
+    let (mut state, now) = (STATE.lock(), Instant::now());
+    state.depth.on_piece_loaded(depth, now - start);
+    let evicted = state.recent.add((Arc::downgrade(file), piece), now, max_recent_bytes());
+    drop(state);
+    for (file, range) in evicted {
+        if let Some(file) = file.upgrade() {
+            fs::evict(&file, &range);
+        }
+    }
 }
 
 #[cfg(test)]

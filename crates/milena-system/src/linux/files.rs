@@ -99,6 +99,14 @@ pub fn read_ahead(file: &File, position: u64, len: usize) {
     let _ = fadvise(file, position, len, Advice::WillNeed);
 }
 
+/// Asks the kernel to remove a range of a file from the page cache. Dirty pages and pages in use stay.
+pub fn evict(file: &File, position: u64, len: u64) {
+    if let Some(len) = NonZeroU64::new(len) {
+        // After a failure, the kernel reclaims the pages itself.
+        let _ = fadvise(file, position, Some(len), Advice::DontNeed);
+    }
+}
+
 /// Makes I/O on an open file bypass the page cache, so that it must be aligned to blocks. Returns `false` if the
 /// file system does not support that.
 pub fn bypass_cache(file: &File) -> bool {

@@ -314,9 +314,9 @@ mod tests {
     fn new_leader_appends_the_placeholders_that_were_not_replicated() {
         let partition = follower_after_cutover();
         elect(&partition, 0, 7, 11, "");
-        assert_eq!(partition.reader().log_end_offset(), 3, "only the open transaction needs one");
+        assert_eq!(partition.reader().log_end_offset(), 3, "the outdated plan is not used");
         elect(&partition, 0, 8, 12, "");
-        assert_eq!(partition.reader().log_end_offset(), 3, "it is appended only once");
+        assert_eq!(partition.reader().log_end_offset(), 3, "a second election appends nothing");
     }
 
     #[test]

@@ -60,7 +60,8 @@ impl Partition {
                 self.leadership.end_before(state.leader_epoch);
                 self.durable_end.store(conditions.durable_end, Ordering::Release);
                 self.begin_to_lead(&mut replica, log);
-                // The previous leader may have failed before it replicated its placeholders.
+                // The previous leader may have failed before it replicated its placeholders. If they arrived
+                // before the news of the cutover, this repeats them, and write-back skips the extra offsets.
                 if self.cut_at() == Some(conditions.log_end) {
                     self.reserve_offsets(&mut replica, log);
                 }
@@ -79,10 +80,11 @@ impl Partition {
         self.state.store(Arc::new(state.clone()));
         match replica.leader() {
             Some(leader) => self.leadership.begin(leader.epoch()),
-            None => {
-                self.leadership.end();
-                self.plan_placeholders(Vec::new());
-            }
+            None => drop(self.leadership.end()),
+        }
+        if is_cutover {
+            // A plan from an earlier leadership is outdated.
+            self.plan_placeholders(Vec::new());
         }
         // Waiting requests must now be redirected or, if this broker became leader, can be served.
         self.announce_change();

@@ -100,11 +100,6 @@ fn horizon() -> u64 {
     (MEMORY_LIMIT.load(Relaxed) / HORIZON_DIVISOR).min(MAX_HORIZON)
 }
 
-/// Returns the number of bytes that [`recent`] pieces may occupy in the page cache.
-fn max_recent_bytes() -> u64 {
-    MEMORY_LIMIT.load(Relaxed) / 2
-}
-
 fn count_cold_read(bytes: u64) {
     CLOCK.fetch_add(bytes, Relaxed);
     THREAD_BYTES.set(THREAD_BYTES.get().wrapping_add(bytes));

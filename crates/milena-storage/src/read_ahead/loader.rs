@@ -6,15 +6,16 @@ use std::{
     collections::VecDeque,
     fs::File,
     ops::Range,
-    sync::{Arc, Weak},
+    sync::{Arc, Weak, atomic::Ordering::Relaxed},
     time::{Duration, Instant},
 };
 
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use super::{
+    MEMORY_LIMIT,
     depth::{MAX_DEPTH, QueueDepth},
-    horizon, max_recent_bytes,
+    horizon,
     recent::RecentPieces,
 };
 use crate::fs;
@@ -186,7 +187,7 @@ fn load_piece(file: &Arc<File>, piece: Range<u64>, on_miss: impl FnOnce()) {
     let _ = fs::read_at(file, last, 1, &mut Vec::new());
     let (mut state, now) = (STATE.lock(), Instant::now());
     state.depth.on_piece_loaded(depth, now - start);
-    let evicted = state.recent.add((Arc::downgrade(file), piece), now, max_recent_bytes());
+    let evicted = state.recent.add((Arc::downgrade(file), piece), now, MEMORY_LIMIT.load(Relaxed));
     drop(state);
     for (file, range) in evicted {
         if let Some(file) = file.upgrade() {

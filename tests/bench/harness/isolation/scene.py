@@ -88,10 +88,14 @@ class Scene:
             return time.monotonic() - began
 
     def fill(self, topic: str, batch: bytes, megabytes: float, partitions: int = 1) -> None:
-        self.client.call("Produce", 8, **producing(topic, batch, range(partitions)))
-        request = frame("Produce", 8, **producing(topic, batch, range(partitions)))
-        for _ in range(int(megabytes * 1e6 / len(request)) - 1):
-            self.client.exchange(request)
+        # A broker with little memory refuses a request of 100 MB.
+        groups = [range(first, min(first + 200, partitions)) for first in range(0, partitions, 200)]
+        for group in groups:
+            self.client.call("Produce", 8, **producing(topic, batch, group))
+        requests = [frame("Produce", 8, **producing(topic, batch, group)) for group in groups]
+        for _ in range(int(megabytes * 1e6 / sum(map(len, requests))) - 1):
+            for request in requests:
+                self.client.exchange(request)
 
     def alter(self, topic: str | None, **config) -> None:
         """Sets configs of a topic, or of all brokers."""

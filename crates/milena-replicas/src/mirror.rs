@@ -298,7 +298,6 @@ mod tests {
         partition.store_mirrored(&batch.build().unwrap(), 1, 5).unwrap();
         let producer = Producer { id: PRODUCER.id + 1, epoch: 0 };
         partition.plan_placeholders(vec![Placeholder { id: None, producer, kind: PlaceholderKind::Empty }]);
-        elect(&partition, 1, 6, 9, " mirror=old");
         elect(&partition, 1, 6, 10, "");
         assert_eq!(partition.reader().log_end_offset(), 2);
         partition

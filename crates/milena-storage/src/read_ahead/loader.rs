@@ -21,7 +21,7 @@ use super::{
 use crate::fs;
 
 /// Size of one hint in bytes. Linux shortens a larger hint to the device's `read_ahead_kb` or request size.
-const PIECE_BYTES: u64 = 128 << 10;
+pub(super) const PIECE_BYTES: u64 = 128 << 10;
 /// Time after which an idle thread exits.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 

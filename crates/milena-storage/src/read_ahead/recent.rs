@@ -2,14 +2,15 @@
 //!
 //! A replay can turn over a small container's page cache every few seconds. The kernel then evicts records that
 //! consumers still need, and makes appends wait while it reclaims dirty pages. The loader therefore evicts its own oldest
-//! pieces instead. Reads that are slow or fit in memory are left to the kernel, so that they can use the whole cache.
+//! pieces instead. Reads that are slow, repeated or fit in memory are left to the kernel, and can use the whole cache.
 
 use std::{
-    collections::VecDeque,
+    collections::{BTreeSet, VecDeque},
     time::{Duration, Instant},
 };
 
-use super::loader::Extent;
+use super::loader::{Extent, PIECE_BYTES};
+use crate::num::to_u64;
 
 /// Time after which a loaded piece is left to the kernel.
 const MAX_AGE: Duration = Duration::from_secs(10);
@@ -20,16 +21,21 @@ pub(super) struct RecentPieces {
     bytes: u64,
     /// Bytes evicted since a piece last reached [`MAX_AGE`].
     evicted_bytes: u64,
+    /// The keys of the last evicted pieces, up to the size of the memory.
+    evicted_keys: BTreeSet<(usize, u64)>,
 }
 
 impl RecentPieces {
     pub(super) const fn new() -> RecentPieces {
-        RecentPieces { pieces: VecDeque::new(), bytes: 0, evicted_bytes: 0 }
+        RecentPieces { pieces: VecDeque::new(), bytes: 0, evicted_bytes: 0, evicted_keys: BTreeSet::new() }
     }
 
     /// Records a loaded piece, and returns the pieces to evict. Once the recent reads exceed `memory_limit`, they keep
     /// only half of it.
     pub(super) fn add(&mut self, piece: Extent, now: Instant, memory_limit: u64) -> Vec<Extent> {
+        if self.evicted_keys.remove(&key(&piece)) {
+            return Vec::new();
+        }
         while self.pieces.front().is_some_and(|(loaded_at, _)| now - *loaded_at > MAX_AGE) {
             self.pop();
             self.evicted_bytes = 0;
@@ -41,6 +47,10 @@ impl RecentPieces {
             && self.bytes > memory_limit / 2
             && let Some(oldest) = self.pop()
         {
+            if to_u64(self.evicted_keys.len()) > memory_limit / PIECE_BYTES {
+                self.evicted_keys.clear();
+            }
+            self.evicted_keys.insert(key(&oldest));
             self.evicted_bytes += size(&oldest);
             evicted.push(oldest);
         }
@@ -54,6 +64,11 @@ impl RecentPieces {
     }
 }
 
+/// Identifies a piece by its file's address and its index in the file.
+fn key((file, range): &Extent) -> (usize, u64) {
+    (file.as_ptr().addr(), range.start / PIECE_BYTES)
+}
+
 fn size((_, range): &Extent) -> u64 {
     range.end - range.start
 }
@@ -64,28 +79,34 @@ mod tests {
 
     use super::*;
 
-    /// Loads 1 byte at each of these seconds, with a memory limit of 4 bytes. Returns the evicted positions.
-    fn evicted_positions(seconds: &[u64]) -> Vec<u64> {
+    /// Loads pieces by their index and second, with memory for 4 pieces. Returns the indexes of the evicted pieces.
+    fn evicted(loads: impl IntoIterator<Item = (u64, u64)>) -> Vec<u64> {
         let (mut recent, start) = (RecentPieces::new(), Instant::now());
-        let evicted = (0..).zip(seconds).flat_map(|(position, second)| {
-            recent.add((Weak::new(), position..position + 1), start + Duration::from_secs(*second), 4)
+        let evicted = loads.into_iter().flat_map(|(index, second)| {
+            let piece = (Weak::new(), index * PIECE_BYTES..(index + 1) * PIECE_BYTES);
+            recent.add(piece, start + Duration::from_secs(second), 4 * PIECE_BYTES)
         });
-        evicted.map(|(_, range)| range.start).collect()
+        evicted.map(|piece| key(&piece).1).collect()
     }
 
     #[test]
     fn fast_reads_keep_half_of_the_memory() {
-        assert_eq!(evicted_positions(&[0, 1, 2, 3, 4, 5, 6]), [0, 1, 2, 3, 4]);
+        assert_eq!(evicted((0..7).zip(0..)), [0, 1, 2, 3, 4]);
     }
 
     #[test]
     fn reads_that_are_slow_or_fit_in_memory_evict_nothing() {
-        assert!(evicted_positions(&[0, 3, 6, 9, 12, 15, 18]).is_empty());
-        assert!(evicted_positions(&[0, 0, 0, 0]).is_empty());
+        assert!(evicted((0..7).zip((0..).step_by(3))).is_empty());
+        assert!(evicted((0..4).zip([0; 4])).is_empty());
+    }
+
+    #[test]
+    fn piece_that_is_loaded_again_stays() {
+        assert_eq!(evicted([0, 1, 2, 3, 4, 0, 5, 6, 7].into_iter().zip([0; 9])), [0, 1, 2, 3, 4, 5]);
     }
 
     #[test]
     fn eviction_ends_after_a_pause() {
-        assert_eq!(evicted_positions(&[0, 0, 0, 0, 0, 20, 20, 20, 20]), [0, 1, 2]);
+        assert_eq!(evicted((0..).zip([0, 0, 0, 0, 0, 20, 20, 20, 20])), [0, 1, 2]);
     }
 }

@@ -61,7 +61,7 @@ impl Partition {
                 self.durable_end.store(conditions.durable_end, Ordering::Release);
                 self.begin_to_lead(&mut replica, log);
                 // The previous leader may have failed before it replicated its placeholders. If they arrived
-                // before the cutover's state did, this repeats them, and write-back fills the extra offsets.
+                // before the cutover's state did, this repeats them, and the mirror fills the extra offsets.
                 if self.cut_at() == Some(conditions.log_end) {
                     self.reserve_offsets(&mut replica, log);
                 }

@@ -15,13 +15,13 @@ use crate::num::to_u64;
 /// Time after which a loaded piece is left to the kernel.
 const MAX_AGE: Duration = Duration::from_secs(10);
 
-/// The pieces that were loaded within [`MAX_AGE`] and have not been evicted, oldest first.
+/// The candidates for eviction: pieces that were loaded within [`MAX_AGE`], oldest first.
 pub(super) struct RecentPieces {
     pieces: VecDeque<(Instant, Extent)>,
     bytes: u64,
     /// Bytes evicted since a piece last reached [`MAX_AGE`].
     evicted_bytes: u64,
-    /// The keys of the last evicted pieces, up to the size of the memory.
+    /// The keys of evicted pieces. The set is cleared when they add up to the memory limit.
     evicted_keys: BTreeSet<(usize, u64)>,
 }
 
@@ -33,6 +33,7 @@ impl RecentPieces {
     /// Records a loaded piece, and returns the pieces to evict. Once the recent reads exceed `memory_limit`, they keep
     /// only half of it.
     pub(super) fn add(&mut self, piece: Extent, now: Instant, memory_limit: u64) -> Vec<Extent> {
+        // An evicted piece that is loaded again has another reader, so it stays.
         if self.evicted_keys.remove(&key(&piece)) {
             return Vec::new();
         }
@@ -103,6 +104,12 @@ mod tests {
     #[test]
     fn piece_that_is_loaded_again_stays() {
         assert_eq!(evicted([0, 1, 2, 3, 4, 0, 5, 6, 7].into_iter().zip([0; 9])), [0, 1, 2, 3, 4, 5]);
+    }
+
+    #[test]
+    fn piece_that_was_evicted_long_ago_is_evicted_again() {
+        let evicted = evicted((0..12).chain([0, 12, 13]).zip([0; 15]));
+        assert_eq!(evicted.last(), Some(&0));
     }
 
     #[test]

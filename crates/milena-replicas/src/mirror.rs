@@ -248,7 +248,7 @@ mod tests {
     use super::*;
     use crate::{
         ProduceVersion,
-        testing::{ME, PRODUCER, end_transaction, leads, one_record},
+        testing::{ME, PRODUCER, end_transaction, leads, leads_in, one_record},
     };
 
     fn set_mirror(partition: &Partition, partition_epoch: i32, mirror: &str) {
@@ -289,8 +289,8 @@ mod tests {
     }
 
     /// Returns a follower that has seen a cutover while a transaction with 1 record was open. Its log ends at 2.
-    fn follower_after_cutover() -> Partition {
-        let partition = leads(4);
+    fn follower_after_cutover(dir: &std::path::Path) -> Partition {
+        let partition = leads_in(dir, 4);
         set_mirror(&partition, 8, " mirror=old");
         let mut batch = BatchBuilder::new(1).leader_epoch(5);
         batch = batch.producer(PRODUCER.id, PRODUCER.epoch, 0).transactional();
@@ -311,7 +311,8 @@ mod tests {
 
     #[test]
     fn new_leader_appends_the_placeholders_that_were_not_replicated() {
-        let partition = follower_after_cutover();
+        let dir = tempfile::tempdir().unwrap();
+        let partition = follower_after_cutover(dir.path());
         elect(&partition, 0, 7, 11, "");
         assert_eq!(partition.reader().log_end_offset(), 3, "the outdated plan is not used");
         elect(&partition, 0, 8, 12, "");

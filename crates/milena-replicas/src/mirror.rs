@@ -238,17 +238,14 @@ fn restart_log(log: &mut Log, start: i64, leader_epoch: i32, now_ms: i64) -> Res
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
-    use milena_coordinators::{
-        Guard,
-        transactions::{PlaceholderKind, Producer},
-    };
+    use milena_coordinators::Guard;
     use milena_records::BatchBuilder;
     use milena_replication::Source;
 
     use super::*;
     use crate::{
         ProduceVersion,
-        testing::{ME, PRODUCER, end_transaction, leads, leads_in, one_record},
+        testing::{ME, PRODUCER, end_transaction, leads, one_record},
     };
 
     fn set_mirror(partition: &Partition, partition_epoch: i32, mirror: &str) {
@@ -286,37 +283,6 @@ mod tests {
         assert!(partition.store_mirrored(&fetched(8), 8, 5).is_err());
         assert!(!is_diverted(&partition, one_record()) && has_retention());
         assert_eq!(partition.cut_at(), Some(8));
-    }
-
-    /// Returns a follower that has seen a cutover while a transaction with 1 record was open. Its log ends at 2.
-    fn follower_after_cutover(dir: &std::path::Path) -> Partition {
-        let partition = leads_in(dir, 4);
-        set_mirror(&partition, 8, " mirror=old");
-        let mut batch = BatchBuilder::new(1).leader_epoch(5);
-        batch = batch.producer(PRODUCER.id, PRODUCER.epoch, 0).transactional();
-        batch.append(0, None, Some(b"one"), &[]).unwrap();
-        partition.store_mirrored(&batch.build().unwrap(), 1, 5).unwrap();
-        let producer = Producer { id: PRODUCER.id + 1, epoch: 0 };
-        partition.plan_placeholders(vec![Placeholder { id: None, producer, kind: PlaceholderKind::Empty }]);
-        elect(&partition, 1, 6, 10, "");
-        assert_eq!(partition.reader().log_end_offset(), 2);
-        partition
-    }
-
-    fn elect(partition: &Partition, leader: i32, epoch: i32, partition_epoch: i32, mirror: &str) {
-        let epochs = format!("leaderEpoch={epoch} partitionEpoch={partition_epoch}");
-        let state = format!("replicas=0,1 leader={leader} {epochs} isr={ME},1.00000002-0 elr={mirror}");
-        partition.act_on(&state.parse().unwrap(), Source::Store);
-    }
-
-    #[test]
-    fn new_leader_appends_the_placeholders_that_were_not_replicated() {
-        let dir = tempfile::tempdir().unwrap();
-        let partition = follower_after_cutover(dir.path());
-        elect(&partition, 0, 7, 11, "");
-        assert_eq!(partition.reader().log_end_offset(), 3, "the outdated plan is not used");
-        elect(&partition, 0, 8, 12, "");
-        assert_eq!(partition.reader().log_end_offset(), 3, "a second election appends nothing");
     }
 
     #[test]

@@ -22,8 +22,8 @@ impl Partition {
     }
 
     /// Appends one placeholder marker for each transaction that is open in the mirror's source cluster, to
-    /// reserve the offset at which the source will write the real marker. The log must still end at
-    /// [`Partition::cut_at`], so that the placeholders directly follow the mirrored records.
+    /// reserve the offset at which the source will write the real marker. The caller must have held the log's
+    /// lock since mirroring stopped, so that the placeholders directly follow the mirrored records.
     pub(super) fn reserve_offsets(&self, replica: &mut Replica, log: &mut Log) {
         let mut placeholders = std::mem::take(&mut *self.mirroring.placeholders.lock());
         let Some(leader_epoch) = replica.leader().filter(|_| !self.is_held()).map(|leader| leader.epoch())

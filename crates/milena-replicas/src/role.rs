@@ -60,9 +60,7 @@ impl Partition {
                 self.leadership.end_before(state.leader_epoch);
                 self.durable_end.store(conditions.durable_end, Ordering::Release);
                 self.begin_to_lead(&mut replica, log);
-                // The previous leader may have failed before it replicated its placeholders. If they arrived
-                // before the cutover's state did, this repeats them, and the mirror fills the extra offsets.
-                if self.cut_at() == Some(conditions.log_end) {
+                if is_cutover {
                     self.reserve_offsets(&mut replica, log);
                 }
             }
@@ -81,10 +79,6 @@ impl Partition {
         match replica.leader() {
             Some(leader) => self.leadership.begin(leader.epoch()),
             None => drop(self.leadership.end()),
-        }
-        if is_cutover {
-            // A plan from an earlier leadership is outdated.
-            self.plan_placeholders(Vec::new());
         }
         // Waiting requests must now be redirected or, if this broker became leader, can be served.
         self.announce_change();

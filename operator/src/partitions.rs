@@ -10,7 +10,6 @@
 mod annotations;
 mod events;
 mod exits;
-mod progress;
 mod statuses;
 mod summary;
 mod write;
@@ -76,7 +75,6 @@ pub async fn run(handle: Arc<Handle>, context: Context, clock: Clock) {
         statuses,
         events,
         broker_client,
-        is_retry: false,
         last_brokers: Brokers::new(),
         summary: PublishedSummary::default(),
         terminating_waits: TERMINATING_NAMESPACE_BACKOFF.build(),
@@ -94,9 +92,7 @@ pub async fn run(handle: Arc<Handle>, context: Context, clock: Clock) {
         task.liveness.update_members();
         task.liveness.write_zones();
         task.liveness.connect();
-        let confirmation = task.liveness.confirm_expired_leases();
-        if !progress::report_during(&task.handle.progress, task.is_retry, confirmation).await {
-            task.is_retry = true;
+        if !task.liveness.confirm_expired_leases().await {
             sleep(PARTITIONS_WRITE_RETRY_DELAY).await;
             continue;
         }
@@ -119,8 +115,6 @@ struct Task {
     broker_client: BrokerClient,
     statuses: Arc<Statuses>,
     events: Events,
-    /// Whether the last reconcile failed without storing anything. Routine errors such as conflicts do not count.
-    is_retry: bool,
     /// The state of the brokers, such as their liveness, that was last passed to the controller.
     last_brokers: Brokers,
     /// The summary of the cluster's partitions that was last passed to the KafkaCluster reconciler.
@@ -159,10 +153,9 @@ impl Task {
         let Some(cluster) = cluster else { return true };
         let (context, handle) = (&self.context, &self.handle);
         self.liveness.mark_dead_brokers();
-        let writes = write::write_all(context, handle, &cluster, plan.chunks, versions, &plan.runs);
-        let results = progress::report_during(&handle.progress, self.is_retry, writes).await;
-        self.is_retry = write::is_stalled(&results);
-        let is_refused = results.iter().any(|result| matches!(result, Err(Error::Refused(_))));
+        let results = write::write_all(context, handle, &cluster, plan.chunks, versions, &plan.runs).await;
+        let is_refused = results.iter().any(|result| matches!(result, Err(Error::Refused(_))))
+            && !results.iter().any(Result::is_ok);
         let stored = handle.state().controller.report_stored_elections();
         self.report(Some(&cluster), &stored);
         let mut wait = Duration::ZERO;
@@ -194,7 +187,7 @@ impl Task {
         if !is_idle {
             self.terminating_waits = TERMINATING_NAMESPACE_BACKOFF.build();
         }
-        if self.is_retry && is_refused && wait < PARTITIONS_WRITE_RETRY_DELAY {
+        if is_refused && wait < PARTITIONS_WRITE_RETRY_DELAY {
             // A quota or policy may refuse one object permanently, so changes of other objects end this wait.
             tokio::select! {
                 () = sleep(PARTITIONS_WRITE_RETRY_DELAY) => {}

@@ -155,7 +155,7 @@ pub struct Handle {
     pub wake_backup: Notify,
     /// Wakes the task that publishes the nodes' address ranges by zone.
     pub wake_node_ranges: Notify,
-    /// Signals that the partition reconciler is working, so that leaders keep waiting for their ISR changes.
+    /// Signals a successful request of the partition reconciler, so that leaders keep waiting for their ISR changes.
     pub progress: watch::Sender<()>,
 }
 

@@ -50,12 +50,6 @@ pub async fn write_all(
     stream::select(concurrent, sequential).collect().await
 }
 
-/// Returns whether no write was stored, and one failed with more than a routine error such as a conflict.
-pub fn is_stalled(results: &[Result<(), Error>]) -> bool {
-    !results.iter().any(Result::is_ok)
-        && results.iter().any(|result| result.as_ref().is_err_and(|error| !error.is_benign()))
-}
-
 /// Writes one KafkaPartitions object and passes the written object to the controller.
 ///
 /// # Errors
@@ -174,18 +168,5 @@ fn metadata(cluster: &KafkaCluster, name: String, version: Option<String>, base:
         owner_references: owners,
         resource_version: version,
         ..ObjectMeta::default()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn refused_object_does_not_stall_the_writes_of_others() {
-        let refused = || Err(Error::Refused("exceeded quota".to_owned()));
-        assert!(is_stalled(&[refused(), Err(Error::Conflict)]));
-        assert!(!is_stalled(&[refused(), Ok(())]));
-        assert!(!is_stalled(&[Err(Error::Conflict)]));
     }
 }

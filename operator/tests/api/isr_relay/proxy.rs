@@ -112,7 +112,7 @@ impl Proxy {
             }
             Fault::DelayWrites if !is_write => send.await,
             Fault::DelayWrites | Fault::DelayEverything => {
-                tokio::time::sleep(Duration::from_secs(5)).await;
+                tokio::time::sleep(Duration::from_secs(1)).await;
                 send.await
             }
             _ => send.await,

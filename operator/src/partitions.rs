@@ -154,8 +154,7 @@ impl Task {
         let (context, handle) = (&self.context, &self.handle);
         self.liveness.mark_dead_brokers();
         let results = write::write_all(context, handle, &cluster, plan.chunks, versions, &plan.runs).await;
-        let is_refused = results.iter().any(|result| matches!(result, Err(Error::Refused(_))))
-            && !results.iter().any(Result::is_ok);
+        let is_refused = write::is_refused(&results);
         let stored = handle.state().controller.report_stored_elections();
         self.report(Some(&cluster), &stored);
         let mut wait = Duration::ZERO;

@@ -155,7 +155,7 @@ pub struct Handle {
     pub wake_backup: Notify,
     /// Wakes the task that publishes the nodes' address ranges by zone.
     pub wake_node_ranges: Notify,
-    /// Signals a successful request of the partition reconciler, so that leaders keep waiting for their ISR changes.
+    /// Signals each stored write and each read of an expired Lease, so that leaders keep waiting for their ISR changes.
     pub progress: watch::Sender<()>,
 }
 

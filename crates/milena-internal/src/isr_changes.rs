@@ -74,7 +74,7 @@ pub struct Proposals {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Report {
-    /// Whether the operator is still working toward all of this broker's proposals, so that the broker should wait.
+    /// Whether the operator has stored a write or read an expired Lease, and none of this broker's proposals is stuck.
     pub progress: bool,
     /// The IDs of proposals, each with true if it was stored, or false if it conflicts.
     pub outcomes: Vec<(u64, bool)>,

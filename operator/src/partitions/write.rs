@@ -50,6 +50,12 @@ pub async fn write_all(
     stream::select(concurrent, sequential).collect().await
 }
 
+/// Returns whether no write was stored, and a quota or policy refused at least one.
+pub fn is_refused(results: &[Result<(), Error>]) -> bool {
+    !results.iter().any(Result::is_ok)
+        && results.iter().any(|result| matches!(result, Err(Error::Refused(_))))
+}
+
 /// Writes one KafkaPartitions object and passes the written object to the controller.
 ///
 /// # Errors
@@ -168,5 +174,18 @@ fn metadata(cluster: &KafkaCluster, name: String, version: Option<String>, base:
         owner_references: owners,
         resource_version: version,
         ..ObjectMeta::default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn refused_object_does_not_delay_the_writes_of_others() {
+        let refused = || Err(Error::Refused("exceeded quota".to_owned()));
+        assert!(is_refused(&[refused(), Err(Error::Conflict)]));
+        assert!(!is_refused(&[refused(), Ok(())]));
+        assert!(!is_refused(&[Err(Error::Conflict)]));
     }
 }

@@ -236,7 +236,7 @@ async fn follower_that_dies_while_its_join_is_pending_is_removed() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "takes 30 s or more"]
-async fn no_leader_writes_directly_while_the_api_server_is_slow() {
+async fn no_leader_writes_directly_while_requests_take_a_second() {
     for fault in [Fault::DelayWrites, Fault::DelayEverything] {
         let Some(mut demo) = Demo::start().await else { return };
 

@@ -135,7 +135,9 @@ async fn next_direct_batch(peers: &Peers) -> Vec<PendingChange> {
     }
     let mut batch = std::mem::take(&mut *routes.direct.lock());
     // A newer state has already resolved the change, so its write could only conflict.
-    batch.retain(|(partition, change)| partition.state().partition_epoch <= change.old.partition_epoch);
+    batch
+        .extract_if(.., |(partition, change)| partition.state().partition_epoch > change.old.partition_epoch)
+        .for_each(|resolved| complete(peers, &resolved, Outcome::Conflict));
     batch
 }
 
@@ -236,6 +238,8 @@ async fn wait_for_stall(peers: &Peers) {
 
 /// Passes the outcome of a change to its partition and to the metrics.
 fn complete(peers: &Peers, (partition, change): &PendingChange, outcome: Outcome) {
+    // The operator may have stored the change after the leader stopped waiting for it.
+    let outcome = if *partition.state() == change.new { Outcome::Succeeded } else { outcome };
     debug!(partition = %partition.name(), ?outcome, "ISR change completed");
     peers.node.metrics.count_isr_change(change, outcome);
     partition.answered(change, outcome);
@@ -319,6 +323,22 @@ mod tests {
         newer.partition_epoch += 1;
         partition.act_on(&newer, Source::Store);
         assert_eq!(write().await.0, 0, "the operator has changed the partition");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn change_that_the_operator_stores_late_is_counted() {
+        let folder = tempfile::tempdir().unwrap();
+        let (peers, partition) = (peers(folder.path()), Arc::new(leads(4)));
+        let old = partition.state().as_ref().clone();
+        let mut new = old.clone();
+        new.partition_epoch += 1;
+        let change = (partition.clone(), Change { old, new: new.clone() });
+        complete(&peers, &change, Outcome::Conflict);
+        assert_eq!(peers.node.metrics.isr_expands.get(), 0, "the change is not stored");
+        peers.replication.isr_routes.submit(vec![change]);
+        partition.act_on(&new, Source::Store);
+        assert!(next_direct_batch(&peers).await.is_empty());
+        assert_eq!(peers.node.metrics.isr_expands.get(), 1);
     }
 
     #[tokio::test(start_paused = true)]

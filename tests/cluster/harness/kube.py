@@ -10,6 +10,9 @@ from harness.wait import PATIENCE, Refused, until
 GROUP = "milena.dev/v1alpha1"
 # Config for clusters with many consumer groups. By default each new group waits 3 seconds for more members.
 NO_REBALANCE_DELAY = {"group.initial.rebalance.delay.ms": 0}
+# By default, a broker on the node's file system counts it as full at 15% free space, where most kubelets evict pods.
+# The test cluster's kubelets do not, and a test must not depend on how full the machine's disk is.
+SMALL_RESERVE = {"log.dir.reserved.bytes": 32 << 20}
 
 
 def kubectl(*arguments, input=None):
@@ -146,10 +149,10 @@ def condition_of(one):
     return next((condition for condition in conditions if condition["type"] == "Ready"), None)
 
 
-def cluster(name="demo", brokers=3, size="1Gi", **spec):
+def cluster(name="demo", brokers=3, size="1Gi", config=None, **spec):
     return {
         "apiVersion": GROUP, "kind": "KafkaCluster", "metadata": {"name": name},
-        "spec": {"brokers": brokers, "storage": {"size": size}, **spec},
+        "spec": {"brokers": brokers, "storage": {"size": size}, "config": SMALL_RESERVE | (config or {}), **spec},
     }
 
 

@@ -19,6 +19,7 @@ use milena_crds::{
     KafkaPartitions,
     partition::{PartitionKey, RemoteChange},
 };
+use milena_internal::introduction::members;
 use milena_kubeclient::{REQUEST_TIMEOUT, WriteTimeout};
 use milena_replication::Outcome;
 use parking_lot::RwLock;
@@ -70,6 +71,8 @@ impl Objects {
 pub struct Isr {
     broker: i32,
     api: Api<KafkaPartitions>,
+    /// Name of the object that lists the cluster's members. It is small, so dry runs on it cost the least.
+    members: String,
     objects: Arc<RwLock<Objects>>,
     patience: WriteTimeout,
 }
@@ -78,7 +81,8 @@ impl Isr {
     /// Creates a writer for this broker's cluster. A watch must keep `objects` up to date.
     pub fn new(client: Client, place: &BrokerIdentity, objects: Arc<RwLock<Objects>>) -> Isr {
         let api = Api::namespaced(client, &place.namespace);
-        Isr { broker: place.broker, api, objects, patience: WriteTimeout::new(REQUEST_TIMEOUT) }
+        let members = members::object_name(&place.cluster);
+        Isr { broker: place.broker, api, members, objects, patience: WriteTimeout::new(REQUEST_TIMEOUT) }
     }
 
     /// Writes the changes, and reports their outcomes to `on_outcome` as each object completes.
@@ -106,6 +110,13 @@ impl Isr {
         while let Some(outcomes) = written.next().await {
             outcomes.into_iter().for_each(|(index, outcome)| on_outcome(index, outcome));
         }
+    }
+
+    /// Sends an empty patch as a dry run, and waits for any response or the timeout. Like a real write, it waits
+    /// for the API server's queues, etcd and admission webhooks, but it cannot cause a conflict.
+    pub async fn dry_run(&self) {
+        let (parameters, patch) = (PatchParams::default().dry_run(), Patch::Merge(json!({})));
+        let _ = timeout(REQUEST_TIMEOUT, self.api.patch_metadata(&self.members, &parameters, &patch)).await;
     }
 
     /// Records in the KafkaPartitions objects whether each of these partitions has tiered records in the

@@ -490,6 +490,10 @@ impl ControlPlane for Kubernetes {
         async move { self.isr.change(&changes, on_outcome).await }.boxed()
     }
 
+    fn dry_run_write(&self) -> BoxFuture<'_, ()> {
+        self.isr.dry_run().boxed()
+    }
+
     fn change_remote(&self, changes: Vec<RemoteChange>) -> BoxFuture<'_, Result<(), Refusal>> {
         async move { self.isr.change_remote(&changes).await.map_err(Refusal::from) }.boxed()
     }

@@ -149,6 +149,12 @@ pub trait ControlPlane: Send + Sync {
         on_outcome: OutcomeCallback<'a>,
     ) -> BoxFuture<'a, ()>;
 
+    /// Waits about as long as a write of [`ControlPlane::change_isr`] would take now, without changing anything.
+    /// The default suits a control plane whose writes are never slow.
+    fn dry_run_write(&self) -> BoxFuture<'_, ()> {
+        Box::pin(std::future::ready(()))
+    }
+
     /// Records whether partitions that this broker leads have records in the bucket (safety rule 18).
     ///
     /// The control plane ignores a change if this broker is no longer the partition's leader. So the caller

@@ -189,6 +189,18 @@ async fn isrs_shrink_if_the_operator_cannot_reach_the_api_server() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "takes 30 s or more"]
+async fn isrs_shrink_if_the_dry_run_hangs_too() {
+    let Some(mut demo) = Demo::start().await else { return };
+
+    demo.operator_api.set(Fault::HoldWrites);
+    demo.brokers_api.set(Fault::HoldDryRuns);
+    demo.brokers[2].kill();
+    demo.brokers_api.wait_until_holding().await;
+    demo.wait_for_isr(&[0, 1]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "takes 30 s or more"]
 async fn standby_takes_the_changes_after_a_zone_fails_with_the_operator() {
     let Some(demo) = Demo::start().await else { return };
 
@@ -236,7 +248,7 @@ async fn follower_that_dies_while_its_join_is_pending_is_removed() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "takes 30 s or more"]
-async fn no_leader_writes_directly_while_requests_take_a_second() {
+async fn no_leader_writes_directly_while_the_api_server_is_slow() {
     for fault in [Fault::DelayWrites, Fault::DelayEverything] {
         let Some(mut demo) = Demo::start().await else { return };
 

@@ -23,7 +23,7 @@ use tracing::{debug, warn};
 use super::{Peers, frame::Frames};
 use crate::node::generation;
 
-/// Time without a report of progress after which a leader stops waiting for the operator.
+/// Time without a report of progress after which a leader checks whether it can write faster than the operator.
 const STALL_TIMEOUT: Duration = Duration::from_secs(2);
 /// Time that an operator up to 0.2.2 gets for a broker's death, per broker of the cluster. With few leaders, conflicts
 /// cost less than waiting.
@@ -233,6 +233,9 @@ pub async fn relay_isr_changes(peers: &Peers, connection: Connection, mut frames
 /// Waits as long as the operator may take to report progress. The time counts from the first poll.
 async fn wait_for_stall(peers: &Peers) {
     sleep(STALL_TIMEOUT).await;
+    // If the API server is slow for everybody, the operator's earlier write ends before this one, and direct writes
+    // would only conflict with its next writes.
+    peers.node.control.dry_run_write().await;
     warn!(me = peers.node.id, "the operator makes no progress; writing ISR changes directly");
 }
 

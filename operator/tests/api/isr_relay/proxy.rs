@@ -24,6 +24,7 @@ pub enum Fault {
     None,
     HoldWrites,
     HoldWriteResponses,
+    HoldDryRuns,
     FailWrites,
     FailWritesSlowly,
     DelayWrites,
@@ -95,6 +96,7 @@ impl Proxy {
         let (head, body) = request.into_parts();
         let changes = |path| head.method != Method::GET && head.uri.path().contains(path);
         let is_write = changes("/kafkapartitions/demo-0");
+        let is_dry_run = head.uri.query().is_some_and(|query| query.contains("dryRun"));
         let is_other_change = changes("/kafkatopics/") || changes("/leases/demo-");
         self.writes.fetch_add(is_write.into(), SeqCst);
         let body = body.collect().await.map_err(io::Error::other)?.to_bytes();
@@ -104,15 +106,16 @@ impl Proxy {
             Fault::FailWrites if is_write => return Err(io::ErrorKind::ConnectionReset.into()),
             Fault::HoldWrites if is_write => self.hold(send).await,
             Fault::HoldWriteResponses if is_write => self.hold(std::future::ready(send.await)).await,
+            Fault::HoldDryRuns if is_dry_run => self.hold(send).await,
             Fault::HoldOtherChanges if is_other_change => self.hold(send).await,
             Fault::HoldEverything => self.hold(send).await,
             Fault::FailWritesSlowly if is_write => {
                 tokio::time::sleep(Duration::from_secs(1)).await;
                 return Err(io::ErrorKind::ConnectionReset.into());
             }
-            Fault::DelayWrites if !is_write => send.await,
+            Fault::DelayWrites if !is_write && !is_dry_run => send.await,
             Fault::DelayWrites | Fault::DelayEverything => {
-                tokio::time::sleep(Duration::from_secs(1)).await;
+                tokio::time::sleep(Duration::from_secs(5)).await;
                 send.await
             }
             _ => send.await,

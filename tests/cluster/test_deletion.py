@@ -171,13 +171,13 @@ def test_with_the_cluster_gone(space):
 @pytest.mark.long
 def test_delete_with_cluster_removes_volumes(space):
     storage = {"size": "1Gi", "deleteWithCluster": True}
-    space.apply({**cluster("temp", 1), "spec": {"brokers": 1, "storage": storage}})
+    space.apply(cluster("temp", 1, storage=storage))
     space.wait_ready("kafkacluster", "temp")
     made(space, "data", cluster="temp")
     space.delete("kafkacluster", "temp")
     until("volumes and partitions are gone", lambda: not space.list("pvc") and not space.list("kafkapartitions"))
     space.wait_reason("kafkatopic", "data", "ClusterNotFound")
-    space.apply({**cluster("temp", 1), "spec": {"brokers": 1, "storage": storage}})
+    space.apply(cluster("temp", 1, storage=storage))
     space.wait_ready("kafkatopic", "data")
 
 

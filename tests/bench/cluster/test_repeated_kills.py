@@ -83,8 +83,7 @@ def kill_leaders(space, folder, partitions):
 
 @pytest.mark.parametrize("repeat", range(int(os.environ.get("MILENA_BENCH_REPEATS", "1"))))
 def test_leaders_are_killed_repeatedly(space, operator, figure, tmp_path, repeat):
-    # By default, brokers reject writes when other work fills the machine's disk to 85%.
-    space.apply(cluster(config={"log.dir.reserved.bytes": 2**30}))
+    space.apply(cluster())
     space.apply(*(topic(name, partitions=PARTITIONS, replicas=3) for name in ("input", "output")))
     space.wait_ready("kafkacluster", "demo")
     for name in ("input", "output"):

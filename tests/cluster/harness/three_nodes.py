@@ -29,7 +29,8 @@ def trio(operator, request):
         try:
             for disk in disks:
                 disk.make()
-            wanted = cluster("demo", 3, "512Mi", config={"min.insync.replicas": 2, "offsets.topic.num.partitions": 4})
+            config = {"min.insync.replicas": 2, "offsets.topic.num.partitions": 4, "log.dir.reserved.bytes": -1}
+            wanted = cluster("demo", 3, "512Mi", config=config)
             wanted["spec"]["storage"] |= {"storageClassName": "by-hand", "volumes": count}
             space.apply(wanted)
             yield space, volumes

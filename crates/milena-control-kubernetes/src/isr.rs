@@ -7,6 +7,7 @@
 use std::{
     collections::{BTreeMap, HashMap},
     sync::Arc,
+    time::Duration,
 };
 
 use futures::{StreamExt as _, stream};
@@ -35,6 +36,9 @@ const MAX_ATTEMPTS: u32 = 4;
 /// Maximum number of KafkaPartitions objects that are written concurrently. Without a limit, all writes would
 /// finish late together. With it, the ISR changes in the first objects take effect early.
 const MAX_CONCURRENT_WRITES: usize = 4;
+/// Timeout of a dry run. It starts 2 s after the operator's write, so it outlasts a write that waits for the default
+/// timeout of an unresponsive webhook, which is also 10 s.
+const DRY_RUN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Maps each partition to the KafkaPartitions object that holds its state.
 #[derive(Debug, Default)]
@@ -112,11 +116,11 @@ impl Isr {
         }
     }
 
-    /// Sends an empty patch as a dry run, and waits for any response or the timeout. Like a real write, it waits
-    /// for the API server's queues, etcd and admission webhooks, but it cannot cause a conflict.
+    /// Sends an empty patch as a dry run, and waits for any response or the timeout. It waits for the API
+    /// server's queues, admission webhooks and a read from etcd, but it cannot cause a conflict.
     pub async fn dry_run(&self) {
         let (parameters, patch) = (PatchParams::default().dry_run(), Patch::Merge(json!({})));
-        let _ = timeout(REQUEST_TIMEOUT, self.api.patch_metadata(&self.members, &parameters, &patch)).await;
+        let _ = timeout(DRY_RUN_TIMEOUT, self.api.patch_metadata(&self.members, &parameters, &patch)).await;
     }
 
     /// Records in the KafkaPartitions objects whether each of these partitions has tiered records in the
@@ -313,7 +317,8 @@ mod tests {
         let objects = Arc::new(RwLock::new(Objects::default()));
         objects.write().apply(&object("demo-0", &["0", "1"]));
         let api = Api::namespaced(Client::new(tower::service_fn(response), "default"), "default");
-        let isr = Isr { broker: 0, api, objects, patience: WriteTimeout::new(REQUEST_TIMEOUT) };
+        let members = members::object_name("demo");
+        let isr = Isr { broker: 0, api, members, objects, patience: WriteTimeout::new(REQUEST_TIMEOUT) };
         let old = "replicas=0,1 leader=0 leaderEpoch=3 partitionEpoch=5 isr=0.0000000a-1 elr=";
         let change = Change { old: old.parse().unwrap(), new: old.parse().unwrap() };
         let changes = [0, 1].map(|partition| IsrChange { key: key(partition), change: change.clone() });

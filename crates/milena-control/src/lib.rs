@@ -149,7 +149,7 @@ pub trait ControlPlane: Send + Sync {
         on_outcome: OutcomeCallback<'a>,
     ) -> BoxFuture<'a, ()>;
 
-    /// Waits about as long as a write of [`ControlPlane::change_isr`] would take now, without changing anything.
+    /// Waits until a write that changes nothing has passed the same queues and checks as [`ControlPlane::change_isr`].
     /// The default suits a control plane whose writes are never slow.
     fn dry_run_write(&self) -> BoxFuture<'_, ()> {
         Box::pin(std::future::ready(()))

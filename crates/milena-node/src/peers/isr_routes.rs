@@ -233,8 +233,8 @@ pub async fn relay_isr_changes(peers: &Peers, connection: Connection, mut frames
 /// Waits as long as the operator may take to report progress. The time counts from the first poll.
 async fn wait_for_stall(peers: &Peers) {
     sleep(STALL_TIMEOUT).await;
-    // If the API server is slow for everybody, the operator's earlier write ends before this one, and direct writes
-    // would only conflict with its next writes.
+    // If the API server's queues or webhooks are slow, the operator's earlier write ends before this one, and direct
+    // writes would only conflict with its next writes.
     peers.node.control.dry_run_write().await;
     warn!(me = peers.node.id, "the operator makes no progress; writing ISR changes directly");
 }

@@ -119,6 +119,9 @@ impl Process {
     pub fn kill_change_restart(&mut self, change: impl FnOnce(&Path)) {
         self.child.kill().unwrap();
         self.child.wait().unwrap();
+        // With the portable fallbacks, a starting broker runs `sysctl`. That child process keeps the broker's
+        // port open until it execs, even if the broker was killed meanwhile.
+        until("the port is closed", || TcpStream::connect((self.host, self.port)).is_err());
         change(self.data.path());
         self.child =
             spawn(self.host, self.port, &self.data, &self.args, &self.variables, self.open_file_limit);

@@ -180,7 +180,9 @@ def with_retries(attempt, what):
         try:
             return (attempt(),)
         except ClientError as error:
-            if error.code in RETRIABLE:
+            # A broker stays in metadata responses for a short time after it stops. If kafka-python picks that
+            # broker to refresh its metadata, it raises the connection error instead of retrying.
+            if error.code in RETRIABLE or error.kind == "KafkaConnectionError":
                 return None
             raise
 

@@ -349,9 +349,9 @@ def test_unreadable_disk_moves_leadership(three_brokers, admin_of, name):
     assert logs, "some replicas are on the disk"
     # Drop the records from the broker's memory and from the page cache.
     broker.restart()
-    os.sync()
     for log in logs:
         with log.open("rb") as file:
+            os.fsync(file.fileno())
             os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
     disk.fail()
     read = admin.consume(name, partitions=range(partitions), count=records)

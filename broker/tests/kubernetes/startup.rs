@@ -118,7 +118,10 @@ async fn only_a_lasting_403_for_a_needed_resource_is_a_warning() {
     grant_role(&scene).await;
     broker.wait_until_serving().await;
     scene.registered_in("demo-1", 1).await;
-    assert_eq!(broker.lines_with("WARN"), Vec::<String>::new());
+    let mut warnings = broker.lines_with("WARN");
+    // The first watch of a new CRD expires if the API server's watch cache starts after the list.
+    warnings.retain(|line| !line.contains("too old resource version"));
+    assert_eq!(warnings, Vec::<String>::new());
 
     let listener = json!({"name": "apps", "port": 9093});
     let spec = Patch::Merge(json!({"spec": {"listeners": [listener]}}));

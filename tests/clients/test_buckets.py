@@ -245,7 +245,7 @@ def test_clients_are_unaffected_while_the_bucket_fails(proxy, tiered, admin_of, 
     admin.produce("orders", late[:5])
     broker.wait_for_output(error_text, "uploads to the bucket are")
     wait.until(lambda: broker.metric("milena_bucket_failing") == 1, "the alert's metric")
-    assert "ObjectStorage" in milena("-b", broker.bootstrap, "health", check=False).stdout
+    wait.until(lambda: "ObjectStorage" in milena("-b", broker.bootstrap, "health", check=False).stdout, "the condition")
     # The broker also starts while the bucket is unavailable.
     broker.restart(kill=True)
     admin.produce("orders", late[5:])

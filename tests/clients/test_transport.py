@@ -1,6 +1,7 @@
 """Replication through object storage with real clients. They are in the zone of broker 0, and broker 1 leads."""
 
 import contextlib
+import glob
 import json
 import os
 import re
@@ -210,7 +211,8 @@ def test_old_objects_are_deleted():
     with Zones({f"{TRANSPORT}.retention.ms": 200}) as zones:
         zones.admin.produce(zones.create("orders"), numbered(5))
         assert backups.metric(zones.http, "milena_transport_uploads_total")
-        wait.until(lambda: not list(zones.root.glob("bucket/transport/*")), "the deletion")
+        # Path.glob raises an error if the broker removes the empty directory during the call.
+        wait.until(lambda: not glob.glob(f"{zones.root}/bucket/transport/*"), "the deletion")
         assert len(zones.admin.consume("orders", count=5)) == 5
 
 
@@ -253,7 +255,8 @@ def test_failing_bucket_causes_no_client_error(minio, request, name, method, fau
         for offset, broker in enumerate(ingresses, 1):
             with wire.Connection(zones.addresses[broker]) as connection:
                 assert connection.produce_once(name, 0, wire.batch([b"%d" % offset])) == (0, offset)
-        assert backups.metric(zones.http, "milena_transport_fallback") == 1
+        # The metric is from broker 0, which may still be downloading an announced object.
+        wait.until(lambda: backups.metric(zones.http, "milena_transport_fallback") == 1, "the fallback")
         wait.until(lambda: "fall back to direct" in milena("-b", zones.bootstrap, "health", check=None).stdout, "health")
         proxy.fault = None
         wait.until(lambda: not backups.metric(zones.http, "milena_transport_fallback"), "the recovery")

@@ -132,6 +132,8 @@ def test_records_are_found_by_text_place_and_time(page: Page, site: Site) -> Non
     page.get_by_label("Show").select_option("time")
     page.get_by_label("Time", exact=True).fill("2020-01-01T00:00:00")
     page.get_by_role("button", name="Show").click()
+    # The previous list starts with the same record, so wait for the response.
+    expect(page.locator("body.busy")).to_have_count(0)
     expect(rows.first).to_contain_text("order-0")
     page.get_by_label("Time", exact=True).fill("2099-01-01T00:00:00")
     page.get_by_role("button", name="Show").click()

@@ -52,6 +52,13 @@ impl Scene {
             let lease = self.registered_in(&format!("demo-{id}"), 1).await;
             isr.push(format!("{id}.{}", lease.annotations()[names::LOG_GENERATION]));
         }
+        // The leader would remove a broker from the ISR if it had not seen that broker's Lease yet.
+        wait_for("the leader knows all three brokers", async || {
+            let brokers = old.connect().ask(9, &MetadataRequest::default()).brokers;
+            let listed: Vec<i32> = brokers.iter().map(|broker| broker.node_id.0).collect();
+            if BROKERS.iter().all(|id| listed.contains(id)) { Ok(()) } else { Err(listed) }
+        })
+        .await;
         let led_by = |leader: i32, epoch: i32| {
             let isr = isr.join(",");
             let state = format!(

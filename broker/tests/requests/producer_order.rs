@@ -106,6 +106,9 @@ fn batches_do_not_overtake_a_batch_that_another_replica_rejected() {
     let [mut leader, mut follower] = [id, (id + 1) % 3].map(|id| three.connect(id).unwrap());
     let [healthy, gives_up] = [PRODUCER_ID + 1, PRODUCER_ID + 2];
     until("the leader accepts writes", || send_sized(&mut leader, PRODUCER_ID + 3, 0, 1).is_none());
+    until("the follower knows the topic", || {
+        send_sized(&mut follower, PRODUCER_ID + 4, 0, 1) == Some(ResponseError::NotLeaderOrFollower)
+    });
     for producer_id in [PRODUCER_ID, gives_up] {
         assert_eq!(send_sized(&mut follower, producer_id, 0, 1), Some(ResponseError::NotLeaderOrFollower));
     }

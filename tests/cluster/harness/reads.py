@@ -8,9 +8,13 @@ import functools
 import http.client
 import json
 import subprocess
+import time
 from urllib.parse import urlencode
 
 from harness.wait import PATIENCE, Refused
+
+# Retries of a request that got a 429. kubectl has the same limit.
+MAX_RETRIES = 10
 
 
 @functools.cache
@@ -21,17 +25,32 @@ def proxy_port():
     return int(proxy.stdout.readline().rpartition(":")[2])
 
 
-def read(path, **query):
-    """Returns the JSON at an API path, or None for a 404."""
+def get(url: str) -> tuple[http.client.HTTPResponse, str]:
+    """Sends one GET request and returns the response and its body."""
     connection = http.client.HTTPConnection("127.0.0.1", proxy_port(), timeout=PATIENCE)
     try:
-        connection.request("GET", f"{path}?{urlencode(query)}")
+        connection.request("GET", url)
         answer = connection.getresponse()
-        text = answer.read().decode()
+        return answer, answer.read().decode()
     except (OSError, http.client.HTTPException) as error:
-        raise Refused(f"{path}: {error!r}") from error
+        raise Refused(f"{url}: {error!r}") from error
     finally:
         connection.close()
+
+
+def read(path, **query):
+    """Returns the JSON at an API path, or None for a 404.
+
+    Retries after a 429, as kubectl does. The API server sends it while it rebuilds the cache of a kind, for example
+    after a change to the CRD.
+    """
+    url = f"{path}?{urlencode(query)}"
+    answer, text = get(url)
+    for _ in range(MAX_RETRIES):
+        if answer.status != 429:
+            break
+        time.sleep(int(answer.getheader("Retry-After", "1")))
+        answer, text = get(url)
     if answer.status == 404:
         return None
     if answer.status != 200:

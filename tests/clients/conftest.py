@@ -183,7 +183,7 @@ def with_retries(attempt, what):
             # A broker stays in metadata responses for a short time after it stops. If kafka-python picks that
             # broker to refresh its metadata, it raises the connection error instead of retrying.
             if error.code in RETRIABLE or error.kind == "KafkaConnectionError":
-                return None
+                raise AssertionError(error) from error
             raise
 
     return wait.until(once, what)[0]

@@ -212,7 +212,7 @@ def test_old_objects_are_deleted():
         zones.admin.produce(zones.create("orders"), numbered(5))
         assert backups.metric(zones.http, "milena_transport_uploads_total")
         # Path.glob raises an error if the broker removes the empty directory during the call.
-        wait.until(lambda: not glob.glob(f"{zones.root}/bucket/transport/*"), "the deletion")
+        wait.until(lambda: not glob.glob(f"{zones.root}/bucket/transport/*", include_hidden=True), "the deletion")
         assert len(zones.admin.consume("orders", count=5)) == 5
 
 

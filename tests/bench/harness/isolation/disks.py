@@ -26,7 +26,7 @@ RATE = 40
 PARTITIONS, BATCH_BYTES, CLIENTS = 48, 100_000, 4
 # Size of the old records in MB. They are evicted from the page cache before each pass.
 OLD_MEGABYTES = 240
-# The operator's default memory limit, a volume for it, and a topic that is much larger than its page cache.
+# A small memory limit, a volume for it, and a topic that is much larger than its page cache.
 SMALL_MEMORY = 256 << 20
 DISTANT_DISK = {"rate": 125, "latency_ms": 10, "DIRTY_MB": "50"}
 LARGE_PARTITIONS, LARGE_MEGABYTES = 200, 800

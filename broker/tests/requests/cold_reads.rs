@@ -49,8 +49,11 @@ fn make_cold(broker: &Process, partition: i32) -> bool {
     let file = File::open(broker.data.path().join(segment(partition))).unwrap();
     file.sync_all().unwrap();
     fadvise(&file, 0, None, Advice::DontNeed).unwrap();
-    let (mut byte, last) = ([0], file.metadata().unwrap().len() - 1);
-    preadv2(&file, &mut [IoSliceMut::new(&mut byte)], last, ReadWriteFlags::NOWAIT) == Err(Errno::AGAIN)
+    is_cold(&file, file.metadata().unwrap().len() - 1)
+}
+
+fn is_cold(file: &File, position: u64) -> bool {
+    preadv2(file, &mut [IoSliceMut::new(&mut [0])], position, ReadWriteFlags::NOWAIT) == Err(Errno::AGAIN)
 }
 
 /// Returns whether the broker has a read-ahead thread.
@@ -63,6 +66,10 @@ fn has_loader(broker: &Process) -> bool {
 
 /// Fetches from each partition at its offset, and returns the records in the order of the response.
 fn fetch(client: &mut Client, topic: Uuid, offsets: &[usize]) -> Vec<bytes::Bytes> {
+    fetch_up_to(client, topic, offsets, i32::MAX)
+}
+
+fn fetch_up_to(client: &mut Client, topic: Uuid, offsets: &[usize], max_bytes: i32) -> Vec<bytes::Bytes> {
     let partitions = (0..).zip(offsets).map(|(partition, offset)| {
         FetchPartition::default()
             .with_partition(partition)
@@ -70,7 +77,8 @@ fn fetch(client: &mut Client, topic: Uuid, offsets: &[usize]) -> Vec<bytes::Byte
             .with_partition_max_bytes(i32::MAX)
     });
     let topics = vec![FetchTopic::default().with_topic_id(topic).with_partitions(partitions.collect())];
-    let request = FetchRequest::default().with_max_bytes(i32::MAX).with_session_epoch(-1).with_topics(topics);
+    let request =
+        FetchRequest::default().with_max_bytes(max_bytes).with_session_epoch(-1).with_topics(topics);
     let response = client.ask(16, &request);
     response.responses[0].partitions.iter().map(|it| it.records.clone().unwrap_or_default()).collect()
 }
@@ -102,5 +110,22 @@ fn cold_fetch_starts_the_read_ahead_and_returns_all_partitions() {
         println!("{evicted} partitions are cold");
         assert!(fetch(&mut client, topic, &offsets) == expected, "the response is incomplete");
         evicted == 0 || uses_fallbacks() || has_loader(&broker)
+    });
+}
+
+#[test]
+fn memory_limit_flag_does_not_limit_the_page_cache() {
+    let broker = Process::start(&["--memory-limit", "32Mi"]);
+    let mut client = broker.connect();
+    let topic = create(&mut client, "t", 1);
+    let batches = fill(&mut client, topic, 0, 4 * BATCHES);
+    let file = File::open(broker.data.path().join(segment(0))).unwrap();
+    // The kernel may reclaim a page at any time, so this may take several attempts.
+    until("a replay leaves its records in the page cache", || {
+        make_cold(&broker, 0);
+        for (offset, batch) in batches.iter().enumerate() {
+            assert!(fetch_up_to(&mut client, topic, &[offset], 1)[0] == batch, "batch {offset}");
+        }
+        !(0..file.metadata().unwrap().len()).step_by(BATCH_BYTES).any(|position| is_cold(&file, position))
     });
 }

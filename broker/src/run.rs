@@ -68,8 +68,8 @@ pub fn run(cli: Cli) -> Result<(), String> {
     if cli.archive.object_storage.is_some() {
         milena_control::cluster::Features::announce_object_storage();
     }
-    // Only the container's limit includes the page cache. `--memory-limit` does not.
-    if let Some(bytes) = milena_system::memory_limit() {
+    // `--memory-limit` does not apply here, because it does not limit the page cache.
+    if let Some(bytes) = milena_system::available_memory() {
         milena_storage::limit_read_ahead(bytes);
     }
     let budgets = memory::budgets();

@@ -122,7 +122,7 @@ fn memory_limit_flag_does_not_limit_the_page_cache() {
     let file = File::open(broker.data.path().join(segment(0))).unwrap();
     // The kernel may reclaim a page at any time, so this may take several attempts.
     until("a replay leaves its records in the page cache", || {
-        make_cold(&broker, 0);
+        println!("cold {}", make_cold(&broker, 0));
         for (offset, batch) in batches.iter().enumerate() {
             assert!(fetch_up_to(&mut client, topic, &[offset], 1)[0] == batch, "batch {offset}");
         }

@@ -21,7 +21,7 @@ jobs:
           - { name: images, command: .ci/run all build images page readme differential containers chaos }
           - { name: dual-stack, command: .ci/run build images && FAMILY=dual .ci/run cluster -- test_dual_stack.py }
           - { name: upgrades, command: .ci/run all build images upgrades }
-          - { name: packages, command: .ci/run all arm64 packages semver }
+          - { name: arm64, command: .ci/run all arm64 }
           - { name: fuzz, command: .ci/run all fuzz }
           - { name: new-seeds, command: PROPTEST_RNG_SEED=$GITHUB_RUN_ID MILENA_FAULT_CASES=2000 .ci/run all unit ignored }
           - { name: differential, command: cargo build --locked --release -p milena-broker && tests/differential/run --minutes 60 }

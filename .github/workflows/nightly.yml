@@ -27,7 +27,7 @@ jobs:
           - { name: differential, command: cargo build --locked --release -p milena-broker && tests/differential/run --minutes 60 }
           - name: campaign
             command: >
-              .ci/run all build images && tests/cluster/released target/released $(cat tests/compatibility/release) &&
+              .ci/run all build images && tests/cluster/released target/released &&
               tests/chaos/run --hours 3 --released target/released
     uses: ./.github/workflows/container.yml
     with:

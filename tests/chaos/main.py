@@ -63,7 +63,7 @@ def missing_prerequisites(released):
     files |= {Path("/dev", name): "a container needs --privileged" for name in ("loop-control", "fuse")}
     files |= {operators.IMAGES / name: f"run .ci/images {operators.IMAGES}" for name in ("broker.tar", "operator.tar")}
     if released:
-        files[released / "chart"] = f"run tests/cluster/released {released} $(cat tests/compatibility/release)"
+        files[released / "chart"] = f"run tests/cluster/released {released}"
     yield from (f"no {path}: {advice}" for path, advice in files.items() if not path.exists())
     yield from (f"no {name}: install {package}" for name, package in PROGRAMS.items() if not shutil.which(name))
     if not shutil.which(os.environ.get("MILENA_CHECK_TRANSITIONS") or "cargo"):

@@ -49,7 +49,6 @@ class Kind(NamedTuple):
 
 
 # The claim "data" keeps a round within the documented guarantees: only one of its steps destroys data.
-# The previous release has known faults, so the steps that expose them exclude "upgrade".
 FAULTS = {
     "kill": Kind(claims="broker"),
     "pause": Kind(claims="broker"),
@@ -74,9 +73,9 @@ FAULTS = {
     "cut_power_of_all": Kind(claims="brokers data", failures=2),
     "lose_volume": Kind(claims="broker data", first=True),
     # A mirror's source would keep the records that these two lose. With default configs, restore points are too rare.
-    "lose_isr_volumes": Kind(excludes="upgrade mirror", claims="brokers data", first=True, failures=2),
+    "lose_isr_volumes": Kind(excludes="mirror", claims="brokers data", first=True, failures=2),
     "lose_all_volumes": Kind(
-        needs="tiering", excludes="upgrade mirror defaults", claims="brokers data", first=True, failures=2
+        needs="tiering", excludes="mirror defaults", claims="brokers data", first=True, failures=2
     ),
     "roll_back_replica": Kind(claims="broker data"),
     "damage_segment": Kind(claims="broker data"),
@@ -90,7 +89,7 @@ FAULTS = {
     "api_freeze_watches": Kind(),
     "api_expire_watches": Kind(),
     "api_throttle": Kind(),
-    "api_unready": Kind(excludes="upgrade", first=True, failures=0),
+    "api_unready": Kind(first=True, failures=0),
     "api_outage": Kind(),
     "kill_operator_after_write": Kind(failures=0),
     "kill_source": Kind(needs="mirror", claims="source", failures=0),

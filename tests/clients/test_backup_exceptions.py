@@ -4,7 +4,6 @@ import contextlib
 import os
 import subprocess
 import threading
-from pathlib import Path
 
 import pytest
 
@@ -14,7 +13,6 @@ from harness.backups import list_restore_points, milena, next_restore_point, wai
 from harness.buckets import Minio, Proxy
 from harness.records import Record
 from harness.transactions import Transaction
-from test_damage import RELEASED
 from test_hanging_transactions import CONFIG as COORDINATORS
 from test_hanging_transactions import OFFSETS, STATE, advice, lose_power
 
@@ -185,16 +183,7 @@ def test_overdue_commit_is_whole_in_other_topics(start_broker, admin_of, url, re
 
 
 @pytest.mark.long
-@pytest.mark.parametrize(
-    "is_released",
-    [False, pytest.param(True, marks=pytest.mark.upgrade(release="b007cf3f"))],
-    ids=["current", "released"],
-)
-def test_offline_topic_is_restored_after_its_last_restore_point_expired(
-    start_broker, admin_of, url, restore, monkeypatch, is_released
-):
-    if is_released and not RELEASED:
-        pytest.skip("MILENA_RELEASED_BIN is not set")
+def test_offline_topic_is_restored_after_its_last_restore_point_expired(start_broker, admin_of, url, restore):
     config = {**CONFIG, "milena.backup.retention.ms": 2000}
     server = start_broker(config=config, arguments=[f"--object-storage={url}", "--brokers", "3"])
     admin = admin_of(server)
@@ -208,8 +197,6 @@ def test_offline_topic_is_restored_after_its_last_restore_point_expired(
     wait.until(lambda: all("damaged" in point for point in list_restore_points(url)), "complete ones to expire")
     server.kill()
 
-    if is_released:
-        monkeypatch.setattr(broker_module, "BINARY", Path(RELEASED) / "milena-broker")
     new = restore()
     wait_for_advice(new, "lacks records of these topics: orders")
     assert [values(admin_of(new), topic) for topic in ("payments", "orders")] == [[b"before", b"during"], [b"before"]]

@@ -128,7 +128,7 @@ def test_copy_from_an_earlier_restore_point_leaves_production_intact(start_broke
     before = files(tmp_path / "production")
 
     origin = ["--copy-of", urls("production"), "--topics", "orders*", "--exclude-topics", "*.pii"]
-    then = start_broker(arguments=["--object-storage", urls("then"), *origin, "--moment", yesterday])
+    then = start_broker(arguments=["--object-storage", urls("then"), *origin, "--restore-point", yesterday])
     assert topics(then) == ["orders"]
     assert values(admin_of(then), "orders") == expected(early)
 
@@ -194,7 +194,7 @@ def restore(start_broker, urls):
 
     def start(name, moment=None, **options):
         arguments = ["--object-storage", urls(name), "--restore-from", urls("main")]
-        return start_broker(arguments=arguments + (["--moment", moment] if moment else []), **options)
+        return start_broker(arguments=arguments + (["--restore-point", moment] if moment else []), **options)
 
     return start
 

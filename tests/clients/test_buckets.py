@@ -195,7 +195,7 @@ def test_committed_offsets_of_a_copy_stay_within_its_log_while_production_contin
     wait_in_bucket(production, "orders", 20)
     admin.commit("readers", "orders", 0, 20)
 
-    admin = admin_of(tiered("-copy", "--copy-of", proxy.url(name), "--moment", moment))
+    admin = admin_of(tiered("-copy", "--copy-of", proxy.url(name), "--restore-point", moment))
     assert (len(admin.read_all("orders")), admin.committed("readers", "orders")) == (10, 10)
 
 

@@ -263,7 +263,7 @@ def test_replaced_objects_keep_other_tools_metadata(cluster, root, tmp_path):
     until(check, "the labels and annotations")
 
 
-@pytest.mark.upgrade(release="b007cf3f")
+@pytest.mark.upgrade
 def test_upgrade_and_rollback_keep_the_ca_and_never_trust_its_root(cluster, root, tmp_path, monkeypatch):
     released, current = Path(os.environ["MILENA_RELEASED_BIN"]), operated.OPERATOR
     first, second, third = (Ca(tmp_path, "kafka", root) for _ in range(3))
@@ -282,7 +282,6 @@ def test_upgrade_and_rollback_keep_the_ca_and_never_trust_its_root(cluster, root
     until(lambda: connects(cluster, {**old, "ca.crt": root.pem}), "the chain")
     write_ca(cluster, second.secret)
     wait_for_ca(cluster, second.pem)
-    # These libraries need no root, so they have worked with the bundle of 0.2.1.
     connect_with_libraries(cluster, old, ["Java client 4.3", "franz-go 1.22.3"])
     assert_other_clients_rejected(cluster, second, root)
 

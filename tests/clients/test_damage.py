@@ -484,8 +484,7 @@ class TestKubernetes:
         cluster.wait_for_reason("kc/demo", "NoGoodCopy", present=False)
         assert topic.offsets() == [*range(14), *range(15, 35)]
 
-    @pytest.mark.upgrade(release="previous")
-    @pytest.mark.upgrade(release="b974200c")
+    @pytest.mark.upgrade
     def test_released_broker_provides_a_copy(self, scene, monkeypatch):
         cluster, topic = scene
         with monkeypatch.context() as patch:

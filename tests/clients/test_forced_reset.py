@@ -6,7 +6,6 @@ import signal
 import subprocess
 import time
 from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
 
 import pytest
 
@@ -18,7 +17,6 @@ from harness.records import Record, numbered
 from harness.share_groups import ShareGroup
 from harness.streams_groups import StreamsGroup, subtopology
 from harness.transactions import Transaction
-from test_damage import RELEASED
 from test_elections import order
 from test_groups import gather
 from test_mirror_groups import SlowMember, mirroring
@@ -365,14 +363,6 @@ def test_groups_of_workers_and_share_groups_are_refused(start_broker):
 def assert_refused(server, member):
     assert "cannot be reset while it runs" in force(server, member.name, check=False).stderr
     assert (member.committed(), member.commit()) == (3, 0)
-
-
-@pytest.mark.upgrade(release="b974200c")
-def test_released_coordinator_refuses(start_broker, monkeypatch, name):
-    monkeypatch.setattr(broker_module, "BINARY", Path(RELEASED) / "milena-broker")
-    server = start_broker()
-    fill(server, name)
-    assert_refused(server, ManualMember(server, name, "classic"))
 
 
 @pytest.mark.long

@@ -250,8 +250,7 @@ def test_coordinator_catches_up_with_the_partitions_coordinator_epoch(server):
     assert values(server) == [b"first"]
 
 
-@pytest.mark.upgrade(release="previous")
-@pytest.mark.upgrade(release="b974200c")
+@pytest.mark.upgrade
 def test_transactions_continue_across_a_rollback_and_an_upgrade(server, monkeypatch):
     producer = Transaction(server, "app")
     finish(producer.write("orders", b"first"), True)

@@ -130,8 +130,7 @@ def test_follower_saves_records_that_the_only_member_has_lost(start_broker, admi
     assert "Hold" not in cluster.wait_for_health("Healthy")
 
 
-@pytest.mark.upgrade(release="previous")
-@pytest.mark.upgrade(release="b974200c")
+@pytest.mark.upgrade
 def test_released_broker_shares_the_checksummed_files(start_broker, admin_of, monkeypatch):
     cluster = Cluster(start_broker, admin_of, 2, 0)
     topic = cluster.topic()
@@ -149,10 +148,7 @@ def test_released_broker_shares_the_checksummed_files(start_broker, admin_of, mo
 class TestKubernetes:
     pytestmark = operated.MARKS
 
-    @pytest.mark.parametrize(
-        "leader", ["current", pytest.param("released", marks=pytest.mark.upgrade(release="b974200c"))]
-    )
-    def test_eligible_follower_keeps_its_records_and_takes_over(self, tmp_path, admin_of, monkeypatch, leader):
+    def test_eligible_follower_keeps_its_records_and_takes_over(self, tmp_path, admin_of):
         with operated.running(tmp_path) as cluster:
             cluster.bootstrap = f"{operated.HOSTS[0]}:{cluster.port}"
             folders = [tmp_path / f"data-{number}" for number in range(2)]
@@ -160,15 +156,9 @@ class TestKubernetes:
             cluster.stop("demo-1")
             cluster.stop("demo-0")
             disown(topic)
-            with monkeypatch.context() as patch:
-                if leader == "released":
-                    patch.setattr(operated, "BINARY", Path(RELEASED) / "milena-broker")
-                cluster.run_broker(0)
+            cluster.run_broker(0)
             wait.until(lambda: "replicas=0,1 leader=0" in cluster.kubectl("get", "kp", "-ojson"), "the leader", 0.5)
             cluster.run_broker(1)
-            if leader == "released":
-                cluster.wait_for_health("LeaderLacksRecords", "Stop broker 0")
-                cluster.run_broker(0)
             wait_until_copied(topic)
             cluster.wait_for_health("Healthy")
             assert topic.offsets() == ALL

@@ -8,7 +8,6 @@ from pathlib import Path
 import pytest
 
 from harness import operated, wait
-from harness.broker import REPOSITORY
 from harness.pods import container, report_pod, running_controllers, start_pods
 
 pytestmark = [*operated.MARKS, pytest.mark.xdist_group("min_ready_seconds")]
@@ -156,31 +155,16 @@ def test_writes_of_brokers_keep_the_field(cluster):
     assert recorded(cluster, "demo") == (SECONDS, SECONDS)
 
 
-@pytest.mark.upgrade(release="previous")
-def test_previous_release_ignores_the_field_and_restarts_no_broker(cluster, monkeypatch):
-    released, current = Path(os.environ["MILENA_RELEASED_BIN"]), operated.OPERATOR
-
-    def run(operator, chart):
-        # Helm changes the CRD while the other operator still runs.
-        cluster.plane.apply((chart / "files/crds/kafkaclusters.yaml").read_text())
+@pytest.mark.upgrade
+def test_previous_release_keeps_the_accepted_spec_and_restarts_no_broker(cluster, monkeypatch):
+    start_pods(cluster, "mixed", 2)
+    change(cluster, "mixed", minReadySeconds=SECONDS)
+    before = uids(cluster, "mixed")
+    for operator in (Path(os.environ["MILENA_RELEASED_BIN"]) / "milena-operator", operated.OPERATOR):
         monkeypatch.setattr(operated, "OPERATOR", operator)
         cluster.stop("operator")
         cluster.set_status("kc/mixed", observedGeneration=0)
         cluster.run_operator()
-        until(lambda: cluster.get("kc/mixed")["status"]["observedGeneration"] > 0, "the status")
+        wait_until_observed(cluster, "mixed")
         cluster.wait_for_reason("kc/mixed", "Ready")
-        assert uids(cluster, "mixed") == before
-
-    start_pods(cluster, "mixed", 2)
-    change(cluster, "mixed", minReadySeconds=SECONDS)
-    before = uids(cluster, "mixed")
-    run(released / "milena-operator", REPOSITORY / "charts/milena")
-    change(cluster, "mixed", config={"log.retention.ms": 86400000})
-    assert recorded(cluster, "mixed") == (SECONDS, None)
-    run(current, REPOSITORY / "charts/milena")
-    assert recorded(cluster, "mixed") == (SECONDS, SECONDS)
-
-    run(released / "milena-operator", released / "chart")
-    assert "minReadySeconds" not in cluster.get("kc/mixed")["spec"]
-    run(current, REPOSITORY / "charts/milena")
-    assert recorded(cluster, "mixed") == (None, None)
+        assert (uids(cluster, "mixed"), recorded(cluster, "mixed")) == (before, (SECONDS, SECONDS))

@@ -27,7 +27,6 @@ pytestmark = pytest.mark.own_broker
 BOTH = (0, 1)
 FIND_COORDINATOR, DESCRIBE_TRANSACTIONS = 10, 65
 COORDINATOR_NOT_AVAILABLE, GROUP_AUTHORIZATION_FAILED, POLICY_VIOLATION, INVALID_PRODUCER_EPOCH = 15, 30, 44, 47
-RELEASED = os.environ.get("MILENA_RELEASED_BIN")
 
 
 def committed(server, topic, partition=0):
@@ -523,28 +522,6 @@ def test_producers_from_before_the_mirror_keep_their_local_transactions(source, 
         assert values(here, local) == [b"before", b"after"]
 
 
-@pytest.mark.long
-@pytest.mark.upgrade(release="3ddcd84")
-def test_transaction_that_a_released_broker_began_waits_for_the_annotation(start_broker, name):
-    source = start_broker(config=SMALL)
-    Admin(source.bootstrap).create(name)
-    own = [f"{name}*"]
-    here = Mirroring(source, config=SMALL, topics=own, groups=own, transactionalIds=own)
-    _, *arguments = here.command()
-    here.command = lambda: [f"{RELEASED}/milena-broker", *arguments]
-    with here:
-        here.has(source, name)
-        local = Admin(here.bootstrap).create(f"local-{name}")
-        transaction = Transaction(here, name).write(name, b"whole").write(local, b"whole")
-        here.kill()
-        transaction.server = source
-        assert transaction.end(True) == 0
-        del here.command
-        here.start()
-        resolve(here, name, "commit")
-        assert (values(here, name), values(here, local)) == ([b"whole"], [b"whole"])
-
-
 def test_commit_in_doubt_completes_when_the_mirror_is_deleted(start_broker, name):
     source = start_broker(config=SMALL)
     Admin(source.bootstrap).create(name)
@@ -697,7 +674,7 @@ def test_transaction_with_a_blank_anchor_is_reported_only_after_it_has_ended_at_
         moved = Transaction(here, f"{name}-moved").write(name, b"moved")
         running = Transaction(here, f"{name}-running").write(name, b"running")
         # While the ids are excluded, the transactions get a local partition without an anchor, as on a broker
-        # of the previous release.
+        # of 3ddcd84.
         here.apply(transactionalIds=["other"])
         wait.until(lambda: moved.try_add(name) == POLICY_VIOLATION, "the ids to be excluded")
         moved.write(local, b"moved")

@@ -14,8 +14,7 @@ RELEASED = os.environ.get("MILENA_RELEASED_BIN")
 pytestmark = [
     pytest.mark.long,
     pytest.mark.own_broker,
-    pytest.mark.upgrade(release="previous"),
-    pytest.mark.upgrade(release="b007cf3f"),
+    pytest.mark.upgrade,
 ]
 
 SMALL = {"offsets.topic.num.partitions": 1, "transaction.state.log.num.partitions": 1}

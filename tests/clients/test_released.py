@@ -1,8 +1,6 @@
 """Data directories written by released brokers open without loss, and can be read and written."""
 
 import os
-import re
-import shutil
 
 import pytest
 
@@ -13,19 +11,9 @@ pytestmark = pytest.mark.own_broker
 ARCHIVES = sorted(released.ARCHIVES.glob("*.tar.xz"))
 
 
-def unpack(archive, folder):
-    """Unpacks an archived data directory.
-
-    Removes the inode numbers that the broker recorded in it, or the broker would treat it as a restored backup.
-    """
-    shutil.unpack_archive(archive, folder)
-    for noted in folder.rglob("log-generation"):
-        noted.write_text(re.sub(r"(?m)^inode=.*\n", "", noted.read_text()))
-
-
 @pytest.mark.parametrize("archive", ARCHIVES, ids=lambda path: path.name.removesuffix(".tar.xz"))
 def test_released_data_is_intact(start_broker, admin_of, tmp_path, archive):
-    unpack(archive, tmp_path)
+    released.unpack(archive, tmp_path)
     broker = start_broker(data_dir=tmp_path, arguments=released.BROKERS)
     admin = admin_of(broker)
     # New and old records both survive another restart.
@@ -61,7 +49,7 @@ def test_batch_headers_are_trusted_only_in_a_new_cluster(start_broker, admin_of,
     new.restart()
     assert_markers(new, 2, 3)
     # The fourth broker starts empty, but can get old batches from the others.
-    unpack(ARCHIVES[0], tmp_path)
+    released.unpack(ARCHIVES[0], tmp_path)
     assert_markers(start_broker(data_dir=tmp_path, arguments=["--brokers", "4"]), 4, 0)
 
 

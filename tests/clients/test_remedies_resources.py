@@ -1,7 +1,6 @@
 """Follows the advice about listeners, pools, volumes, other namespaces, Kafka Connect, schemas and restarts."""
 
 import json
-import signal
 import socket
 import subprocess
 
@@ -464,22 +463,6 @@ def test_register_reference_and_change_schema_at_its_owner(cluster, name):
     owner = cluster.wait_for_advice(duplicate, r"KafkaSchema kafka/(\S+) .*change the schema there")[1]
     cluster.change(f"KafkaSchema/{owner}", schema='{"title": "changed"}')
     cluster.wait_for_advice(schema, "registered as version 2")
-
-
-def test_upgrade_brokers(cluster, name):
-    """Frozen brokers whose Leases have no protocol version stand in for brokers of the first release."""
-    for number in range(3):
-        cluster.plane.processes[f"demo-{number}"].send_signal(signal.SIGSTOP)
-        cluster.change(f"lease/demo-{number}", leaseDurationSeconds=3600)
-    cluster.kubectl("annotate", "leases", "-lmilena.dev/cluster=demo", "milena.dev/internal-version-")
-    schema = apply(cluster, "KafkaSchema", name, subject=name)
-    cluster.wait_for_advice(schema, "upgrade them")
-    cluster.wait_for_advice("kc/demo", "upgrade it")
-    for number in range(3):
-        cluster.plane.kill(f"demo-{number}")
-    run_brokers_with_registry(cluster)
-    wait_until_accepted(cluster, schema)
-    cluster.wait_for_reason("kc/demo", "OlderBrokers", present=False)
 
 
 def test_resume_connect_and_copy_secret(cluster, name):

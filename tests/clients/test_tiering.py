@@ -526,12 +526,8 @@ def released_cluster(admin_of, tmp_path):
     with contextlib.ExitStack() as cleanup:
 
         def unpack(archive, brokers=1):
-            shutil.unpack_archive(released.ARCHIVES / "buckets" / f"{archive}.tar.xz", tmp_path)
+            released.unpack(released.ARCHIVES / "buckets" / f"{archive}.tar.xz", tmp_path)
             data, url = tmp_path / "data", f"file://{tmp_path / 'bucket'}"
-            for noted in data.rglob("log-generation"):
-                noted.write_text(re.sub(r"(?m)^inode=.*\n", "", noted.read_text()))
-            for claim in data.rglob("object-storage"):
-                claim.write_text(json.dumps([url, json.loads(claim.read_text())[1]]))
             arguments = ["--brokers", str(brokers), "--object-storage", url]
             process = Broker(config=QUICK, arguments=arguments, data_dir=data)
             cluster = Cluster(process, admin_of(process), tmp_path / "bucket", None, "orders")
@@ -697,9 +693,5 @@ def test_every_record_is_accounted_for_while_leaders_are_killed(cluster, faults)
     state = {record.key: record.value for record in three.admin.read_all(keyed)}
     assert {key: state.get(key) for key in updates.state} == updates.state
     wait.until(lambda: "compacted in the bucket" in three.brokers.output(), "a cleaning")
+    # A paged manifest is only swept daily, and `named_objects` reads no pages.
     wait.until(lambda: three.is_paged() or three.objects() == three.named_objects(), "leftovers to go")
-    if three.is_paged():
-        # A paged manifest is only swept daily, and `named_objects` reads no pages.
-        milena("backup", "downgrade", f"file://{three.bucket}")
-        three.brokers.restart()
-        wait.until(lambda: three.objects() == three.named_objects(), "leftovers to go")

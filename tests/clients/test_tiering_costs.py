@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from harness import wait, wire
-from harness.backups import OPEN_SEGMENTS, TIERED, metric, next_restore_point, refusal, wait_in_bucket
+from harness.backups import OPEN_SEGMENTS, TIERED, metric, next_restore_point, wait_in_bucket
 from harness.records import Record, numbered
 
 pytestmark = pytest.mark.own_broker
@@ -59,9 +59,7 @@ def test_each_byte_is_uploaded_once(busy):
     assert 1 <= metric(busy.http, "milena_bucket_written_bytes_total") / (24 * len(VALUE)) <= 1.15
 
 
-@pytest.mark.upgrade(release="previous")
-@pytest.mark.upgrade(release="b007cf3f")
-@pytest.mark.upgrade(release="b974200c")
+@pytest.mark.upgrade
 def test_previous_release_restores_and_continues_the_partition(busy, start_broker, admin_of, tmp_path, monkeypatch):
     monkeypatch.setattr("harness.broker.BINARY", Path(RELEASED) / "milena-broker")
     restored = start_broker(arguments=[f"--object-storage=file://{tmp_path}/new", f"--restore-from={busy.url}"])
@@ -93,9 +91,7 @@ def test_requests_do_not_grow_with_slow_partitions(start_broker, admin_of, tmp_p
     assert many <= 2 * few
 
 
-@pytest.mark.upgrade(release="previous")
-@pytest.mark.upgrade(release="b007cf3f")
-@pytest.mark.upgrade(release="b974200c")
+@pytest.mark.upgrade
 def test_rollback_keeps_packed_records(start_broker, admin_of, tmp_path, monkeypatch):
     def restore(prefix, point):
         return [f"--object-storage={url}-{prefix}", f"--restore-from={url}", f"--restore-point={point['moment']}"]
@@ -116,8 +112,6 @@ def test_rollback_keeps_packed_records(start_broker, admin_of, tmp_path, monkeyp
         admin.produce("slow", numbered(1))
         assert len(admin.read_all("slow")) == 6
         rolled_back = next_restore_point(url)
-        if rolled_back["format"] < packed["format"]:
-            assert "restore with that release" in refusal(*restore("refused", packed))
 
     broker.restart()
     admin.produce("slow", numbered(1))

@@ -11,15 +11,14 @@ from pathlib import Path
 import pytest
 
 from harness import control_plane, messages, shares, wait, wire
-from harness.backups import milena, next_restore_point
+from harness.backups import next_restore_point
 from harness.broker import BINARY, REPOSITORY
 
 RELEASED = os.environ.get("MILENA_RELEASED_BIN")
 pytestmark = [
     pytest.mark.long,
     pytest.mark.own_broker,
-    pytest.mark.upgrade(release="previous"),
-    pytest.mark.upgrade(release="b007cf3f"),
+    pytest.mark.upgrade,
     pytest.mark.skipif(not control_plane.is_installed(), reason="KUBEBUILDER_ASSETS has no Kubernetes binaries"),
 ]
 
@@ -183,17 +182,15 @@ def test_brokers_of_two_releases_tier_side_by_side(tmp_path):
         for partition in PARTITIONS:
             cluster.add_history(partition)
         cluster.check("before the upgrade")
-        released_formats = cluster.manifest_formats()
+        assert cluster.manifest_formats() == {2}
 
         cluster.run_operator(OPERATOR)
         for number in (2, 1, 0):
-            assert cluster.manifest_formats() == released_formats
             cluster.run_broker(number, BINARY)
             cluster.check(f"after the upgrade of broker {number}")
         remote = json.loads(plane.kubectl("get", "kafkapartitions/demo-0", "-ojsonpath={.spec.remote}"))
         assert sum("data=present" in state for state in remote.values()) == len(PARTITIONS)
         assert cluster.manifest_formats() == {2}
 
-        milena("backup", "downgrade", f"file://{plane.root}/bucket")
         cluster.run_broker(2, old_broker)
         cluster.check("after the rollback of broker 2")

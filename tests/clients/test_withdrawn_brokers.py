@@ -91,9 +91,7 @@ def read_replica(demo):
     return response["Responses"][0]["Partitions"][0]["PreferredReadReplica"]
 
 
-@pytest.mark.parametrize(
-    "successor", ["current", pytest.param("released", marks=pytest.mark.upgrade(release="b007cf3f"))]
-)
+@pytest.mark.parametrize("successor", ["current", pytest.param("released", marks=pytest.mark.upgrade)])
 def test_broker_that_returns_without_operator_replicates_but_gets_no_clients(demo, successor, monkeypatch):
     def assert_in_sync_but_not_advertised():
         until(lambda: all(set(one["IsrNodes"]) == BROKERS for one in partitions(demo)), "full ISRs", every=0.5)
@@ -112,10 +110,6 @@ def test_broker_that_returns_without_operator_replicates_but_gets_no_clients(dem
     if successor == "released":
         monkeypatch.setattr(operated, "OPERATOR", Path(os.environ["MILENA_RELEASED_BIN"]) / "milena-operator")
     demo.run_operator()
-    if successor == "released":
-        # If 0.2.1 lists the pods before any other object, it ignores each pod until that pod changes.
-        until(lambda: external_brokers(demo) == BROKERS, "the first reconcile", every=1)
-        demo.kubectl("annotate", "pod/demo-0", "example.com/changed=true")
     wait_for_routes(demo, BROKERS)
     until(lambda: advertised(demo) == BROKERS and read_replica(demo) == 0, "clients for broker 0", every=0.5)
     demo.kubectl("annotate", "kt/orders", "milena.dev/elect-leaders=preferred:0,preferred:1,preferred:2")

@@ -3,6 +3,9 @@
 `python -m harness.released FOLDER` writes the archives for the format of the released binary in MILENA_BROKER.
 """
 
+import json
+import re
+import shutil
 import sys
 import tarfile
 from pathlib import Path
@@ -16,6 +19,18 @@ BROKERS = ["--brokers", "3"]
 CODECS = ["none", "gzip", "snappy", "lz4", "zstd"]
 PARTITIONS = 3
 GROUP, COMMITTED = "readers", 17
+
+
+def unpack(archive, folder):
+    """Unpacks data directories, and makes them belong to `folder/bucket` if they have a bucket.
+
+    Removes the inode numbers that the brokers recorded, or they would treat the directories as restored backups.
+    """
+    shutil.unpack_archive(archive, folder)
+    for path in folder.rglob("log-generation"):
+        path.write_text(re.sub(r"(?m)^inode=.*\n", "", path.read_text()))
+    for path in folder.rglob("object-storage"):
+        path.write_text(json.dumps([f"file://{folder}/bucket", *json.loads(path.read_text())[1:]]))
 
 
 def orders():

@@ -174,10 +174,6 @@ pub enum CallError {
 /// An encoded response, or the error for which the connection is closed without a response.
 pub type CallResult = Result<ResponseFrame, CallError>;
 
-/// The former name of [`CallResult`].
-#[deprecated(note = "renamed to `CallResult`")]
-pub type Answer = CallResult;
-
 /// Handles a request of any API except Produce.
 pub fn answer(
     broker: &Broker,

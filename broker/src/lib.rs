@@ -19,7 +19,6 @@ pub mod api;
 mod broker;
 pub mod cli;
 mod connections;
-mod deprecated;
 pub mod disks;
 mod fetch;
 #[cfg(feature = "fuzzing")]
@@ -42,7 +41,6 @@ mod testing;
 mod traffic;
 mod zookeeper;
 
-pub use deprecated::archive;
 pub use milena_mirror_io as mirrors;
 pub use milena_node::{advertised, auth, memory, metrics, node, peers};
 pub use temporary::{StartError, TemporaryBroker, start_temporary, start_temporary_with};

@@ -129,10 +129,6 @@ impl FromStr for Pinned {
     }
 }
 
-/// The former name of [`ParsePinnedError`].
-#[deprecated(note = "renamed to `ParsePinnedError`")]
-pub type NotPinned = ParsePinnedError;
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -164,9 +164,6 @@ impl std::str::FromStr for PermanentDeletions {
     }
 }
 
-#[doc(hidden)]
-pub use PermanentDeletions as ForGood;
-
 #[cfg(test)]
 mod tests {
     use super::*;

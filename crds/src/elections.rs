@@ -94,18 +94,6 @@ pub fn text<'a>(requests: impl IntoIterator<Item = &'a ElectionRequest>) -> Stri
     requests.into_iter().map(ElectionRequest::to_string).collect::<Vec<_>>().join(",")
 }
 
-/// The former name of [`ElectionRequest`].
-#[deprecated(note = "renamed to `ElectionRequest`")]
-pub type Wish = ElectionRequest;
-
-/// The former name of [`InvalidElectionRequest`].
-#[deprecated(note = "renamed to `InvalidElectionRequest`")]
-pub type InvalidWish = InvalidElectionRequest;
-
-/// The former name of [`MAX_ELECTIONS`].
-#[deprecated(note = "renamed to `MAX_ELECTIONS`")]
-pub const MAX_WISHES: usize = MAX_ELECTIONS;
-
 #[cfg(test)]
 mod tests {
     use super::*;

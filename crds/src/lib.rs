@@ -18,7 +18,6 @@ pub mod connect;
 pub mod connector;
 pub mod credentials;
 pub mod deleted;
-mod deprecated;
 pub mod elections;
 pub mod legacy_messages;
 pub mod listeners;

@@ -208,11 +208,3 @@ pub struct MirroredTopic {
     /// Seconds since the topic was last caught up.
     pub seconds_behind: i64,
 }
-
-/// The former name of [`MirrorIssue`].
-#[deprecated(note = "renamed to `MirrorIssue`")]
-pub type Trouble = MirrorIssue;
-
-/// The former name of [`MirrorFindings`].
-#[deprecated(note = "renamed to `MirrorFindings`")]
-pub type PartReport = MirrorFindings;

@@ -61,10 +61,6 @@ fn read(text: &str) -> Option<(i32, Vec<i32>)> {
     (fits && replicas.iter().all(|id| *id >= 0)).then_some((partition, replicas))
 }
 
-/// The former name of [`ParseMovesError`].
-#[deprecated(note = "renamed to `ParseMovesError`")]
-pub type NoMoves = ParseMovesError;
-
 #[cfg(test)]
 mod tests {
     use super::*;

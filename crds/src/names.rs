@@ -196,17 +196,3 @@ pub const ZOOKEEPER_PORT: u16 = 2181;
 pub const SCHEMAS_PORT: u16 = 8081;
 /// Port of probes and metrics.
 pub const HTTP_PORT: u16 = 9404;
-
-/// The former name of [`ca_config_map`].
-#[deprecated(note = "renamed to `ca_config_map`")]
-#[must_use]
-pub fn authority_config_map(cluster: &str) -> String {
-    ca_config_map(cluster)
-}
-
-/// The former name of [`ca_secret`].
-#[deprecated(note = "renamed to `ca_secret`")]
-#[must_use]
-pub fn authority_secret(cluster: &str) -> String {
-    ca_secret(cluster)
-}

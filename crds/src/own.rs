@@ -86,10 +86,6 @@ impl FromStr for OwnReplicas {
     }
 }
 
-/// The former name of [`ParseOwnReplicasError`].
-#[deprecated(note = "renamed to `ParseOwnReplicasError`")]
-pub type NoOwnReplicas = ParseOwnReplicasError;
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -175,14 +175,3 @@ impl PartitionState {
 fn find(members: &[Member], broker: i32) -> Option<Generation> {
     members.iter().find(|member| member.broker == broker).map(|member| member.generation)
 }
-
-#[doc(hidden)]
-pub use transition::TransitionError as NotPossible;
-
-/// The former name of [`IllegalTransition`].
-#[deprecated(note = "renamed to `IllegalTransition`")]
-pub type Illegal = IllegalTransition;
-
-/// The former name of [`RememberedState`].
-#[deprecated(note = "renamed to `RememberedState`")]
-pub type Recollection = RememberedState;

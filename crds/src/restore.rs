@@ -133,10 +133,6 @@ impl KafkaPartitionsSpec {
     }
 }
 
-/// The former name of [`DeclaredRestore`].
-#[deprecated(note = "renamed to `DeclaredRestore`")]
-pub type Declared = DeclaredRestore;
-
 #[cfg(test)]
 mod tests {
     use serde_json::{Value, json};

@@ -189,10 +189,6 @@ impl ZoneMap {
     }
 }
 
-/// The former name of [`ParseAddressRangeError`].
-#[deprecated(note = "renamed to `ParseAddressRangeError`")]
-pub type NoAddressRange = ParseAddressRangeError;
-
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;

@@ -40,7 +40,6 @@ mod producer_order;
 mod quotas;
 mod reassignment;
 mod rebuild_throttle;
-mod released_api;
 mod replication;
 mod retention;
 mod share_fetch;

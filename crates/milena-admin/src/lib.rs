@@ -31,7 +31,6 @@ mod conditions;
 mod config;
 mod connection;
 pub mod costs;
-mod deprecated;
 mod dial;
 mod error;
 mod groups;
@@ -67,11 +66,6 @@ pub use cluster::{Cluster, Topics};
 pub use conditions::{BrokerCondition, CONDITIONS_TAG};
 pub use config::{Config, Issuer, Properties, Sasl, Tls, jaas_options};
 pub use connection::{Connection, Pending};
-#[allow(deprecated, reason = "the former names stay available")]
-pub use deprecated::{
-    Ailing, Begun, Kafka, MayBeMissing, MirrorOrder, Move, Owned, Place, QuotaOwner, Right, RightFilter,
-    Standing, Waiting,
-};
 pub use dial::{Dial, Endpoint, Stream, Tcp, host_and_port};
 pub use error::{
     Error, KafkaError, Result,
@@ -103,7 +97,5 @@ pub use scan::Span;
 pub use topics::{DeleteBefore, DeletedTopic, NewTopic, Partition, PartitionDeletion, RecordDeletion, Topic};
 pub use traffic::{TrafficBy, TrafficCounts, TrafficRow, ZoneBytes};
 pub use transactions::{ONLY_HANGING_TAG, Transaction};
-#[doc(hidden)]
-pub use user_input as typed;
 pub use users::{Credential, ScramMechanism, User};
 pub use writer::{Delivery, NewRecord, Options, Writer, Written};

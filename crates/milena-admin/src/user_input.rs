@@ -67,15 +67,6 @@ pub fn unix_seconds_warning(offset: i64) -> Option<String> {
     ))
 }
 
-/// The former name of [`position`].
-///
-/// # Errors
-/// See [`position`].
-#[deprecated(note = "renamed to `position`")]
-pub fn place(text: &str) -> Result<Start, String> {
-    position(text)
-}
-
 /// Parses a time to milliseconds since the Unix epoch. The default time zone is the local one.
 ///
 /// # Errors

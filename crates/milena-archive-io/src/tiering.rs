@@ -115,9 +115,3 @@ pub fn start(node: &Arc<Node>, mut stop: watch::Receiver<bool>) {
         }
     });
 }
-
-/// The former name of [`attach_bucket`].
-#[deprecated(note = "renamed to `attach_bucket`")]
-pub fn give_bucket(node: &Node, topic: &Topic, replica: Partition, is_new: bool) -> Partition {
-    attach_bucket(node, topic, replica, is_new)
-}

@@ -420,7 +420,3 @@ fn millis(time: std::time::SystemTime) -> i64 {
     let since = time.duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
     i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
 }
-
-/// The former name of [`BucketFailure`].
-#[deprecated(note = "renamed to `BucketFailure`")]
-pub type Trouble = BucketFailure;

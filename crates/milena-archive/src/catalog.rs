@@ -25,8 +25,6 @@ use milena_crds::{KafkaUserSpec, settings::Config, user::SharedQuotas};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-#[allow(deprecated)]
-pub use crate::deprecated::{delete_old_moments, find_moment, list_moments};
 pub use claim::{Claim, RestorePlan, RestoredTopic, delete_copy};
 pub use complete::{CheckedSummary, check_restore_points};
 pub use cut::{Cluster, ClusterMetadata, CutError};
@@ -102,11 +100,3 @@ pub struct Committed {
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub metadata: String,
 }
-
-/// The former name of [`RestorePlan`].
-#[deprecated(note = "renamed to `RestorePlan`")]
-pub type Beginning = RestorePlan;
-
-/// The former name of [`RestoredTopic`].
-#[deprecated(note = "renamed to `RestoredTopic`")]
-pub type Borrowed = RestoredTopic;

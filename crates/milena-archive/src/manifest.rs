@@ -453,7 +453,3 @@ impl Manifest {
         segments
     }
 }
-
-/// The former name of [`OriginLocation`].
-#[deprecated(note = "renamed to `OriginLocation`")]
-pub type Place = OriginLocation;

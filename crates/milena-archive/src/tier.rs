@@ -70,7 +70,3 @@ fn run_blocking<T>(work: impl FnOnce() -> T) -> T {
 fn to_u64(bytes: usize) -> u64 {
     u64::try_from(bytes).unwrap_or(u64::MAX)
 }
-
-/// The former name of [`ReadRequest`].
-#[deprecated(note = "renamed to `ReadRequest`")]
-pub type Wanted = ReadRequest;

@@ -23,23 +23,3 @@ pub use rbac_cache::{AccessReview, RbacCache};
 pub use saved_grants::{SavedGrant, SavedGrants};
 
 pub use milena_crds::user::{AclOperation, AclPatternType, AclPermission, AclResourceType, AclRule};
-
-/// Former name of [`AccessReview`].
-#[deprecated(note = "renamed to `AccessReview`")]
-pub type Question = AccessReview;
-
-/// Former name of [`RbacCache`].
-#[deprecated(note = "renamed to `RbacCache`")]
-pub type Answers = RbacCache;
-
-/// Former name of [`SavedGrants`].
-#[deprecated(note = "renamed to `SavedGrants`")]
-pub type LastAnswers = SavedGrants;
-
-/// Former name of [`SavedGrant`].
-#[deprecated(note = "renamed to `SavedGrant`")]
-pub type LastAnswer = SavedGrant;
-
-/// Former name of [`UserAcls`].
-#[deprecated(note = "renamed to `UserAcls`")]
-pub type OfUser = UserAcls;

@@ -35,13 +35,6 @@ impl Denied {
         Denied { client_message: Some(message.into()), ..self }
     }
 
-    /// The former name of [`Self::with_client_message`].
-    #[deprecated(note = "renamed to `with_client_message`")]
-    #[must_use]
-    pub fn telling(self, message: &'static str) -> Denied {
-        self.with_client_message(message)
-    }
-
     /// Attaches the user name that the client sent.
     #[must_use]
     pub fn of(self, user: &str) -> Denied {

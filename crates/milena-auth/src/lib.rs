@@ -24,7 +24,3 @@ pub use denied::Denied;
 pub use principal::Principal;
 pub use sampled_rate::SampledRate;
 pub use token_bucket::TokenBucket;
-
-/// Former name of [`TokenBucket`].
-#[deprecated(note = "renamed to `TokenBucket`")]
-pub type Allowance = TokenBucket;

@@ -12,7 +12,6 @@ mod algorithms;
 mod authority;
 mod chain;
 mod clients;
-mod deprecated;
 mod issuers;
 mod pem_text;
 mod provider;
@@ -27,7 +26,6 @@ mod tests;
 
 pub use authority::{Authority, Issued};
 pub use clients::{AnyClient, ClientVerifier};
-pub use deprecated::*;
 pub use pem_text::{NotPem, read_certificates, read_private_key};
 pub use provider::crypto_provider;
 pub use servers::ServerVerifier;

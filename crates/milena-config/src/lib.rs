@@ -8,7 +8,6 @@
 //! Configs are parsed when they change, never on the data path.
 
 mod broker;
-mod deprecated;
 mod group;
 mod layers;
 mod throttled;
@@ -17,7 +16,6 @@ mod topic;
 mod values;
 
 pub use broker::BrokerConfig;
-pub use deprecated::*;
 pub use group::{IsolationLevel, ShareGroupConfig, StreamsGroupConfig};
 pub use layers::Layers;
 pub use milena_crds::settings::OffsetReset;

@@ -97,12 +97,6 @@ use users::Users;
 pub use broker_identity::{BrokerIdentity, KubernetesArgs};
 pub use cluster_copy::CopyWatch;
 pub use lease::{Registered, snapshots::Snapshot};
-#[doc(hidden)]
-pub use metadata_cache as memory;
-
-/// The former name of [`BrokerIdentity`].
-#[deprecated(note = "renamed to `BrokerIdentity`")]
-pub type Place = BrokerIdentity;
 
 /// Field manager of everything that brokers write.
 const MANAGER: &str = "milena-broker";

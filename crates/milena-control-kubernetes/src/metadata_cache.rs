@@ -563,17 +563,5 @@ fn all_records(
         .chain(topics)
 }
 
-/// The former name of [`MetadataCache`].
-#[deprecated(note = "renamed to `MetadataCache`")]
-pub type Memory = MetadataCache;
-
-/// The former name of [`CacheLocation`].
-#[deprecated(note = "renamed to `CacheLocation`")]
-pub type Home = CacheLocation;
-
-/// The former name of [`CachedMetadata`].
-#[deprecated(note = "renamed to `CachedMetadata`")]
-pub type Remembered = CachedMetadata;
-
 #[cfg(test)]
 mod tests;

@@ -153,12 +153,6 @@ impl Assembler {
         self.image.brokers.keys().copied().collect()
     }
 
-    /// Applies a created or updated KafkaTopic.
-    #[deprecated(note = "can show clients too few partitions; use `apply_topic_expecting`")]
-    pub fn apply_topic(&mut self, topic: &KafkaTopic) {
-        self.apply_topic_expecting(topic, 0);
-    }
-
     /// Applies a KafkaTopic whose partitions may be spread over several KafkaPartitions objects. The topic
     /// stays hidden from clients until `min_partitions` partitions have arrived. Clients and coordinators
     /// hash keys modulo the partition count, so a partial count would send keys to the wrong partitions.

@@ -354,26 +354,6 @@ impl Refusal {
     }
 }
 
-/// Former name of [`TopicRestore`].
-#[deprecated(note = "renamed to `TopicRestore`")]
-pub type Earlier = TopicRestore;
-
-/// Former name of [`OutcomeCallback`].
-#[deprecated(note = "renamed to `OutcomeCallback`")]
-pub type Answered<'a> = OutcomeCallback<'a>;
-
-/// Former name of [`check_case_collision`].
-///
-/// # Errors
-/// As that function.
-#[deprecated(note = "renamed to `check_case_collision`")]
-pub fn check_spelling<'a>(name: &str, others: impl Iterator<Item = &'a str>) -> Result<(), Refusal> {
-    check_case_collision(name, others)
-}
-
-#[doc(hidden)]
-pub use partition_requests as wanted;
-
 /// The KafkaConnectors of the KafkaConnects that use this cluster and are in its namespace.
 pub trait Connectors: Send + Sync {
     /// Lists the connectors.

@@ -4,15 +4,6 @@ use std::{fs, io, path::Path};
 
 use milena_storage::StateFile;
 
-/// Replaces a file's content atomically.
-///
-/// # Errors
-/// An I/O operation failed.
-#[deprecated(note = "use `milena_storage::StateFile`")]
-pub fn replace(path: &Path, content: &[u8]) -> io::Result<()> {
-    StateFile::at(path).private().write(content)
-}
-
 /// Reads a file, or returns `None` if it does not exist.
 ///
 /// # Errors

@@ -201,10 +201,6 @@ pub fn limit(users: &Users, user: &str, client: &str, quota: Quota) -> Option<Li
         .or_else(|| named(&shared.clients, OTHERS).map(limit(false, true)))
 }
 
-/// Former name of `QuotaSubject`.
-#[deprecated(note = "renamed to `QuotaSubject`")]
-pub use self::QuotaSubject as Whose;
-
 #[cfg(test)]
 mod tests {
     use super::*;

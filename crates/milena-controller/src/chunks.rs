@@ -397,11 +397,3 @@ pub(crate) fn states_of(spec: &KafkaPartitionsSpec, topic: Uuid) -> impl Iterato
         .take_while(move |(key, _)| key.starts_with(&prefix))
         .filter_map(|(key, text)| Some((key.parse::<PartitionKey>().ok()?.partition, text.as_str())))
 }
-
-/// Deprecated name of [`StoredPartition`].
-#[deprecated(note = "renamed to `StoredPartition`")]
-pub type Found = StoredPartition;
-
-/// Deprecated name of [`ChunkAllocator`].
-#[deprecated(note = "renamed to `ChunkAllocator`")]
-pub type Room = ChunkAllocator;

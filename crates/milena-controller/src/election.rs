@@ -127,19 +127,6 @@ impl Election<'_> {
         self.elect(*first, ElectionReason::Preferred)
     }
 
-    /// Runs an unclean election for an offline partition, without comparing logs.
-    /// Returns `None` as long as the liveness of any ISR or ELR member is unknown.
-    #[must_use]
-    #[deprecated(note = "use `Controller`, which elects the most complete log")]
-    pub fn last_resort(&self) -> Option<(PartitionState, ElectionReason)> {
-        let members = || self.state.isr.iter().chain(&self.state.elr);
-        let liveness = |member: &Member| self.brokers.get(&member.broker).map(|broker| broker.liveness);
-        if members().any(|member| liveness(member) == Some(Liveness::Unknown)) {
-            return None;
-        }
-        self.unclean()
-    }
-
     fn unclean(&self) -> Option<(PartitionState, ElectionReason)> {
         let serves = |id: &i32| self.brokers.get(id).is_some_and(|broker| self.serves(broker));
         let elected = self.candidates().into_iter().find(serves)?;
@@ -230,11 +217,3 @@ pub fn explain(key: PartitionKey, state: &PartitionState, brokers: &Brokers) -> 
     }
     reasons.join("; ")
 }
-
-/// Former name of `ElectionReason`.
-#[deprecated(note = "renamed to `ElectionReason`")]
-pub use self::ElectionReason as Why;
-
-/// Deprecated name of [`Election`].
-#[deprecated(note = "renamed to `Election`")]
-pub type Ballot<'a> = Election<'a>;

@@ -276,7 +276,3 @@ impl LeaseState {
         }
     }
 }
-
-/// Deprecated name of [`LeaseSnapshot`].
-#[deprecated(note = "renamed to `LeaseSnapshot`")]
-pub type Sight<'a> = LeaseSnapshot<'a>;

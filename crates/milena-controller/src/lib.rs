@@ -30,7 +30,6 @@ mod cluster_view;
 mod commands;
 mod controller;
 mod deleted;
-mod deprecated;
 mod disk_usage;
 mod disruption;
 pub mod election;
@@ -70,8 +69,6 @@ pub use broker::{Broker, Brokers, Liveness};
 pub use claims::TopicIdUse;
 pub use cluster::Cluster;
 pub use controller::{Controller, Removal};
-#[allow(deprecated)]
-pub use deprecated::{Answer, BalanceStanding, WishesDone};
 pub use disruption::Evictable;
 pub use election_requests::HandledElectionRequest;
 pub use load_balancing::{BalanceStatus, MOVE_REASONS};

@@ -16,7 +16,6 @@
 mod assign;
 mod batches;
 mod counts;
-mod deprecated;
 mod goals;
 mod imbalance;
 mod leaders;
@@ -29,8 +28,6 @@ mod steps;
 pub use assign::TooFew;
 pub(crate) use batches::Batches;
 pub use counts::{Load, Share};
-#[allow(deprecated)]
-pub use deprecated::{add_replicas, drop_replicas, place};
 pub(crate) use imbalance::{Imbalance, PERCENT, Resource, Tolerance};
 pub(crate) use model::{Availability, BrokerLoad, Mobility, Model, Partition, Space, signed};
 pub(crate) use relieve::{Candidate, SelectedMove};

@@ -39,7 +39,3 @@ pub use coordinator::{
 pub use effects::{Effects, Event, Response};
 pub use error::Error;
 pub use partition::partition_for;
-
-/// Former name of `SourceResponse`.
-#[deprecated(note = "renamed to `SourceResponse`")]
-pub use self::SourceResponse as Told;

@@ -19,7 +19,6 @@
 //! - Writes must be appended in id order. If one fails, the broker drops the coordinator and reloads it from
 //!   the log.
 
-mod deprecated;
 mod effects;
 pub mod groups;
 mod machine;

@@ -24,10 +24,6 @@ use crate::share_state::{NO_START_OFFSET, State, StateBatch, Summary, merge_batc
 pub use acknowledge::{AcknowledgeError, AcknowledgeType, Acknowledgements};
 pub use acquire::{Acquired, FetchLimits, LogBatch};
 
-/// Former name of [`FetchLimits`].
-#[deprecated(note = "renamed to `FetchLimits`")]
-pub type Wish = FetchLimits;
-
 /// A share group's delivery configuration.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limits {

@@ -41,7 +41,3 @@ pub use placeholder::{Placeholder, PlaceholderKind};
 pub use receipts::{Receipt, ReceiptSearch};
 pub use requests::{Add, End, Init};
 pub use transaction::{Anchor, Generation, LAST_EPOCH, Producer, State, Topics, Transaction};
-
-/// Former name of [`PendingMarkers`].
-#[deprecated(note = "renamed to `PendingMarkers`")]
-pub type Untold = PendingMarkers;

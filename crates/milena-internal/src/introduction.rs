@@ -117,10 +117,6 @@ impl IntroductionResponse {
     }
 }
 
-/// Deprecated name of [`IntroductionResponse`].
-#[deprecated(note = "renamed to `IntroductionResponse`")]
-pub type Reception = IntroductionResponse;
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -135,22 +135,6 @@ impl Response {
     }
 }
 
-/// Deprecated name of [`Request`].
-#[deprecated(note = "renamed to `Request`")]
-pub type Question = Request;
-
-/// Deprecated name of [`Response`].
-#[deprecated(note = "renamed to `Response`")]
-pub type Answer = Response;
-
-/// Deprecated name of [`PartitionRequest`].
-#[deprecated(note = "renamed to `PartitionRequest`")]
-pub type Asked = PartitionRequest;
-
-/// Deprecated name of [`MAX_PARTITIONS`].
-#[deprecated(note = "renamed to `MAX_PARTITIONS`")]
-pub const MAX_ASKED: usize = MAX_PARTITIONS;
-
 #[cfg(test)]
 mod tests {
     use uuid::Uuid;

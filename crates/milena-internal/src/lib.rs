@@ -79,18 +79,6 @@ impl Request {
     }
 }
 
-/// Former name of `Request`.
-#[deprecated(note = "renamed to `Request`")]
-pub use self::Request as Question;
-
-/// Deprecated name of [`IntroductionResponse`].
-#[deprecated(note = "renamed to `IntroductionResponse`")]
-pub type Reception = IntroductionResponse;
-
-/// Deprecated name of [`DecodeError`].
-#[deprecated(note = "renamed to `DecodeError`")]
-pub type Unreadable = DecodeError;
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -28,15 +28,3 @@ pub struct Response {
 }
 
 frame::plain_frames!(KEY, Request, Response);
-
-/// Deprecated name of [`Request`].
-#[deprecated(note = "renamed to `Request`")]
-pub type Question = Request;
-
-/// Deprecated name of [`Response`].
-#[deprecated(note = "renamed to `Response`")]
-pub type Answer = Response;
-
-/// Deprecated name of [`MAX_RESPONSE`].
-#[deprecated(note = "renamed to `MAX_RESPONSE`")]
-pub const MAX_ANSWER: usize = MAX_RESPONSE;

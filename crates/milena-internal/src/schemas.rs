@@ -41,22 +41,3 @@ pub fn is_request(frame: &[u8]) -> bool {
 }
 
 frame::plain_frames!(KEY, Request, Response);
-
-/// Deprecated name of [`Request`].
-#[deprecated(note = "renamed to `Request`")]
-pub type Question = Request;
-
-/// Deprecated name of [`Response`].
-#[deprecated(note = "renamed to `Response`")]
-pub type Answer = Response;
-
-/// Deprecated name of [`MAX_RESPONSE`].
-#[deprecated(note = "renamed to `MAX_RESPONSE`")]
-pub const MAX_ANSWER: usize = MAX_RESPONSE;
-
-/// Deprecated name of [`is_request`].
-#[deprecated(note = "renamed to `is_request`")]
-#[must_use]
-pub fn is_question(frame: &[u8]) -> bool {
-    is_request(frame)
-}

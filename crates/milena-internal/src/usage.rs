@@ -162,14 +162,6 @@ impl Response {
     }
 }
 
-/// Deprecated name of [`Request`].
-#[deprecated(note = "renamed to `Request`")]
-pub type Question = Request;
-
-/// Deprecated name of [`Response`].
-#[deprecated(note = "renamed to `Response`")]
-pub type Answer = Response;
-
 #[cfg(test)]
 mod tests {
     use super::*;

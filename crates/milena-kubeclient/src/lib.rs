@@ -97,7 +97,3 @@ pub enum Error {
     #[error("cannot use the CA certificates for the API server: {0}")]
     Verifier(#[from] rustls::client::VerifierBuilderError),
 }
-
-/// Former name of [`WriteTimeout`].
-#[deprecated(note = "renamed to `WriteTimeout`")]
-pub type Patience = WriteTimeout;

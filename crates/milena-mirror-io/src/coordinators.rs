@@ -53,8 +53,6 @@ use link::CoordinatorLink;
 pub use local_offsets::ANCHOR_TAG;
 pub use offsets::InTransaction;
 
-pub use crate::deprecated::coordinators::*;
-
 /// Maximum time that a request waits for a cutover before it gets a retriable error. Clients time out after
 /// 30 s.
 const MAX_HOLD: Duration = Duration::from_secs(20);

@@ -18,7 +18,6 @@
 //! - A cutover round waits for the responses to all proxied writes before it reads the source's final state.
 
 pub mod coordinators;
-mod deprecated;
 mod freeze;
 mod mirror;
 mod preflight;
@@ -33,7 +32,6 @@ use milena_crds::mirror::{MirrorPlans, MirrorReport};
 use milena_node::{coordinators::Coordinators, node::Node};
 use tokio::{sync::watch, task::JoinSet};
 
-pub use deprecated::*;
 pub use mirror::Mirror;
 pub use records::{
     Admission, ProduceParams, ProduceProxy, ProxiedBatch, ProxiedProduce, ProxyRoute, wait_for_source_end,

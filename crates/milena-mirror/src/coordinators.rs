@@ -18,8 +18,6 @@ pub use offsets::{
 };
 pub use share_offsets::{ShareComparison, ShareFollower, StartOffsets};
 
-pub use crate::deprecated::coordinators::*;
-
 /// How a broker handles requests for a mirrored group or transactional id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stage {

@@ -24,14 +24,8 @@
 //! - A topic that was cut over stays local until the user asks to mirror it again (safety rule 15).
 
 pub mod coordinators;
-mod deprecated;
 pub mod preflight;
 pub mod records;
 pub mod topics;
-// Only `milena-mirror-io` uses this module, so it is not part of the stable API.
-#[doc(hidden)]
 pub mod transactions;
 pub mod write_back;
-
-#[doc(hidden)]
-pub use write_back as way_back;

@@ -20,5 +20,3 @@ pub use open_transactions::{Blocker, LogProducer, OpenTransaction, TransactionIn
 pub use ready::{EndOffsets, Fingerprint, Readiness, SourceWriteCheck};
 pub use rewrite::rewrite;
 pub use tombstones::first_gap;
-
-pub use crate::deprecated::records::*;

@@ -25,8 +25,6 @@ use milena_crds::{
 use milena_reasons::Reason;
 use uuid::Uuid;
 
-pub use crate::deprecated::topics::*;
-
 /// Maximum number of items that a message lists.
 const MAX_NAMED: usize = 5;
 

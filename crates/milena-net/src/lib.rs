@@ -12,7 +12,6 @@
 mod admission;
 mod connected;
 mod connection;
-mod deprecated;
 mod fair_share;
 mod frames;
 mod handshakes;
@@ -32,7 +31,6 @@ mod tls;
 pub use admission::{ConnectionLimits, Connections, Slot};
 pub use connected::ConnectedClients;
 pub use connection::{Connection, Peer};
-pub use deprecated::*;
 pub use fair_share::FairShare;
 pub use frames::{Frame, FrameLimits, FrameReader};
 pub use limits::{Limits, QueuedResponse, Responses};

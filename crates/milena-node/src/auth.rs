@@ -8,6 +8,3 @@ mod requester;
 
 pub use api_client::ApiClient;
 pub use requester::Requester;
-
-#[doc(hidden)]
-pub use authorization as rights;

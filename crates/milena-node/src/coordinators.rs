@@ -129,12 +129,6 @@ impl Coordinators {
     pub fn set_relay(&self, relay: Weak<dyn PartitionRelay>) {
         let _ = self.relay.set(relay);
     }
-
-    /// Former name of [`Self::set_relay`].
-    #[deprecated(note = "renamed to `set_relay`")]
-    pub fn pass_on_through(&self, relay: Weak<dyn PartitionRelay>) {
-        self.set_relay(relay);
-    }
 }
 
 /// The writes, replies and events that a state machine produces.

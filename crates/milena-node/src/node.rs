@@ -296,7 +296,3 @@ impl Node {
         view.hosted.partition(id, index).cloned()
     }
 }
-
-/// Former name of [`ZoneLayout`].
-#[deprecated(note = "renamed to `ZoneLayout`")]
-pub type Geography = ZoneLayout;

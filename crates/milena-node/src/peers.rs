@@ -292,6 +292,3 @@ impl Replication {
         sessions.iter().filter_map(Weak::upgrade).for_each(|session| session.close());
     }
 }
-
-#[doc(hidden)]
-pub use client::PeerRequestError as Unanswered;

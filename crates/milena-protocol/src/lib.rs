@@ -17,7 +17,6 @@
 mod api;
 pub mod client;
 mod codec;
-mod deprecated;
 mod encoding;
 mod fetch_response;
 pub mod frame;
@@ -36,7 +35,6 @@ pub use api::{API_COUNT, ApiRequest, request_header_version, response_header_ver
 pub use codec::{
     DecodeError, EncodeError, decode_request, decode_request_within, encode_response, response_frame,
 };
-pub use deprecated::*;
 pub use encoding::LeaderEndpoint;
 pub use fetch_response::{FetchResponseData, FetchedPartition, FetchedTopic, Records};
 pub use frame::{FrameError, split_frame};

@@ -18,7 +18,6 @@ mod builder;
 mod compression;
 mod crc;
 pub mod deletion;
-mod deprecated;
 mod error;
 mod header;
 pub mod legacy;

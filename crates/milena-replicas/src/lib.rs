@@ -21,7 +21,6 @@ mod active;
 mod append;
 pub mod clock;
 mod damage;
-mod deprecated;
 mod empty_batches;
 mod error;
 mod follow;

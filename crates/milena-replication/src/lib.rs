@@ -19,7 +19,6 @@
 //! Rule numbers refer to `docs/internals/safety-rules.md`.
 
 mod committed;
-mod deprecated;
 mod exchange;
 mod follower;
 mod leader;
@@ -34,8 +33,6 @@ mod simulation;
 mod tests;
 
 pub use committed::Dispute;
-#[allow(deprecated)]
-pub use deprecated::{Belief, LeaderAnswer};
 pub use exchange::{FollowerFetch, LeaderResponse, LogView, Refusal, Successor};
 pub use follower::{Follower, FollowerStep};
 pub use leader::{Change, Leader, Leadership, Outcome, PeerHealth, Served};

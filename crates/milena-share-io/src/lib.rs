@@ -192,15 +192,3 @@ impl Queues {
         }
     }
 }
-
-/// The former name of [`FetchParams`].
-#[deprecated(note = "renamed to `FetchParams`")]
-pub type Asking<'a> = FetchParams<'a>;
-
-/// Former name of `FetchAttempt`.
-#[deprecated(note = "renamed to `FetchAttempt`")]
-pub use self::FetchAttempt as Look;
-
-/// The former name of [`PendingAcknowledgements`].
-#[deprecated(note = "renamed to `PendingAcknowledgements`")]
-pub type Unwritten = PendingAcknowledgements;

@@ -128,21 +128,3 @@ pub fn lead_ms() -> i64 {
 pub(crate) fn before(now_ms: i64, age_ms: i64) -> i64 {
     JUMPS.lock().before(now_ms, age_ms)
 }
-
-/// Renamed to [`observe`].
-#[deprecated(note = "renamed to `observe`")]
-pub fn look(now_ms: i64) -> bool {
-    observe(now_ms)
-}
-
-/// Renamed to [`persist`].
-#[deprecated(note = "renamed to `persist`")]
-pub fn note(dirs: &LogDirs) {
-    persist(dirs);
-}
-
-/// Renamed to [`trusted_now_ms`].
-#[deprecated(note = "renamed to `trusted_now_ms`")]
-pub fn believed(now_ms: i64) -> i64 {
-    trusted_now_ms(now_ms)
-}

@@ -26,7 +26,6 @@ mod checkpoint;
 mod cleaner;
 pub mod clock;
 mod config;
-mod deprecated;
 mod device;
 mod dir;
 mod epochs;
@@ -53,12 +52,6 @@ mod writeback;
 pub use ballast::with_ballast;
 pub use cleaner::{CleanStats, CleanTask, Cleanable, Cleaned, CleanerLimits, Compaction, Pace, Throttle};
 pub use config::{LogConfig, TierConfig};
-#[allow(deprecated)]
-pub use deprecated::{Bounds, LastLife, PutBack};
-// The former name of `VolumeContinuity`. It is not a deprecated type alias like the other former names,
-// because enum variants cannot be imported through an alias.
-#[doc(hidden)]
-pub use dir::VolumeContinuity as Whereabouts;
 pub use dir::{
     CheckpointedOffsets, Generation, LastIncarnation, LogDir, LogDirs, Owner, PartitionDir, SnapshotRestore,
     Space, TopicPartition, VolumeContinuity, WitnessCheck, node_id,

@@ -4,7 +4,6 @@
 //! systems, either slower or as no-ops. The `portable` feature selects the fallbacks on Linux too. The
 //! `testing` feature compiles both, so that tests on Linux can cover the fallbacks.
 
-mod deprecated;
 #[cfg(all(target_os = "linux", not(feature = "portable"), feature = "testing"))]
 #[allow(missing_docs)]
 mod dispatch;
@@ -16,7 +15,6 @@ mod portable;
 mod shared_memory;
 mod sync_dir;
 
-pub use deprecated::*;
 #[cfg(all(target_os = "linux", not(feature = "portable"), feature = "testing"))]
 pub use dispatch::*;
 #[cfg(all(target_os = "linux", not(feature = "portable"), not(feature = "testing")))]

@@ -134,20 +134,6 @@ pub fn read_authorities(text: &[u8]) -> Result<RootCertStore, ConfigError> {
     Ok(roots)
 }
 
-/// Former name of `ConfigError`.
-#[deprecated(note = "renamed to `ConfigError`")]
-pub use self::ConfigError as Unusable;
-
-/// The former name of [`server_config_with_optional_client_auth`].
-#[deprecated(note = "renamed to `server_config_with_optional_client_auth`")]
-pub fn server_config_for_all(
-    certificates: &[u8],
-    key: &[u8],
-    client_authorities: Option<&[u8]>,
-) -> Result<Arc<ServerConfig>, ConfigError> {
-    server_config_with_optional_client_auth(certificates, key, client_authorities)
-}
-
 #[cfg(test)]
 mod tests {
     use rcgen::{CertifiedKey, generate_simple_self_signed};

@@ -39,11 +39,3 @@ pub use watches::ConnectionId;
 
 /// Maximum size of a client frame in bytes: ZooKeeper's default for `jute.maxbuffer`.
 pub const MAX_FRAME: usize = 0xf_ffff;
-
-/// Former name of `ClusterChange`.
-#[deprecated(note = "renamed to `ClusterChange`")]
-pub use self::ClusterChange as Wish;
-
-/// Former name of [`PendingRequest`].
-#[deprecated(note = "renamed to `PendingRequest`")]
-pub type Asked = PendingRequest;

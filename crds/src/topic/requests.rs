@@ -126,13 +126,6 @@ fn requests(text: &str, form: Form) -> Vec<&str> {
     }
 }
 
-/// The former name of [`CompletedRequests`].
-#[deprecated(note = "renamed to `CompletedRequests`")]
-pub type CarriedOut = CompletedRequests;
-
-#[doc(hidden)]
-pub use HasCompletedRequests as Remembers;
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,11 +1,10 @@
-//! The placement of new partitions, through the functions that need no controller.
-#![allow(deprecated)]
+//! The placement of new partitions, in the model alone.
 
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
 use crate::broker::{Broker, Brokers, Liveness};
-use crate::placement::{Load, TooFew, add_replicas, place};
+use crate::placement::{Availability, Load, Mobility, Model, Partition, TooFew};
 
 fn brokers(count: i32, racks: Option<i32>) -> Brokers {
     let broker = |id: i32| Broker {
@@ -24,6 +23,26 @@ fn brokers(count: i32, racks: Option<i32>) -> Brokers {
         deleted_for_good: Default::default(),
     };
     (0..count).map(|id| (id, broker(id))).collect()
+}
+
+/// Builds a model of the brokers with IDs below `size`.
+fn model(brokers: &Brokers, size: i32, load: &Load) -> Model {
+    let members = (0..size).map(|id| (id, Availability::of(brokers.get(&id), false), None));
+    Model::new(brokers, members).with_load(load, |_| 0)
+}
+
+/// Chooses the replicas of a new topic's partitions, and adds them to `load`.
+fn place(
+    partitions: usize,
+    replicas: usize,
+    brokers: &Brokers,
+    size: i32,
+    load: &mut Load,
+) -> Result<Vec<Vec<i32>>, TooFew> {
+    let mut placed = vec![Partition::default(); partitions];
+    model(brokers, size, load).create(&mut placed, replicas)?;
+    placed.iter().for_each(|partition| load.add(&partition.replicas));
+    Ok(placed.into_iter().map(|partition| partition.replicas).collect())
 }
 
 #[test]
@@ -55,7 +74,9 @@ fn replicas_lie_on_different_nodes_where_there_are_enough() {
         let mut load = Load::default();
         for replicas in place(30, 2, &brokers, 5, &mut load).unwrap() {
             assert_eq!(nodes(&replicas), 2, "{replicas:?}");
-            assert_eq!(nodes(&add_replicas(&replicas, 3, &brokers, 0..5, &load).unwrap()), 3);
+            let mut grown = [Partition::new(0, replicas, 0, Mobility::Pinned)];
+            model(&brokers, 5, &load).resize(&mut grown, 3).unwrap();
+            assert_eq!(nodes(&grown[0].replicas), 3);
         }
         assert_eq!(
             nodes(&place(1, 4, &brokers, 5, &mut load).unwrap()[0]),

@@ -6,7 +6,6 @@ use milena_crds::mirror::{MirrorIssue, MirrorPlan};
 use milena_reasons::Reason;
 
 use super::{SourceTopic, active_mirror, blocking_trouble, selects_topic, stays_local};
-pub use crate::deprecated::claims::*;
 use crate::write_back::LogMatch;
 
 /// The ends of one partition's local log and source log.

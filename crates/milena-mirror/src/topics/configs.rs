@@ -7,8 +7,6 @@ use kafka_protocol::messages::describe_configs_response::DescribeConfigsResource
 use milena_control::ConfigChanges;
 use milena_crds::settings::{Config, Setting, effective, topic_setting};
 
-pub use crate::deprecated::configs::*;
-
 const MIN_IN_SYNC: &str = "min.insync.replicas";
 /// The DescribeConfigs config source of a topic-level override.
 const SET_ON_TOPIC: i8 = 1;

@@ -16,7 +16,6 @@ use milena_reasons::Reason;
 use uuid::Uuid;
 
 use super::{Listing, blocking_trouble, first_few};
-pub use crate::deprecated::deletions::*;
 
 /// Minimum time between two checks that must both find a topic gone from the source before it is deleted
 /// locally.

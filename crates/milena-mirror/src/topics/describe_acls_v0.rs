@@ -12,8 +12,6 @@ use kafka_protocol::{
     },
 };
 
-pub use crate::deprecated::describe_acls_v0::*;
-
 const FIRST_VERSION: VersionRange = VersionRange { min: 0, max: 0 };
 /// The encoded filter that matches all ACLs: any resource type, a null name, principal and host, and any
 /// operation and permission.

@@ -305,14 +305,6 @@ impl<F: Future + Unpin> Future for Timed<F> {
     }
 }
 
-/// Former name of [`QuotaUsage`].
-#[deprecated(note = "renamed to `QuotaUsage`")]
-pub type Spending = QuotaUsage;
-
-/// Former name of [`QuotaBuckets`].
-#[deprecated(note = "renamed to `QuotaBuckets`")]
-pub type Rates = QuotaBuckets;
-
 #[cfg(test)]
 mod tests {
     use tokio::time::advance;

@@ -73,14 +73,6 @@ impl StorageHandle {
         self.storage.condition()
     }
 
-    /// See [`ObjectStorage::origin_of`].
-    #[deprecated(
-        note = "use `milena_archive_io::Storage::partition_origin`, because some partitions begin empty"
-    )]
-    pub fn origin_of(&self, name: &str, id: Uuid) -> Option<OriginTopic> {
-        self.storage.origin_of(name, id)
-    }
-
     /// See [`ObjectStorage::is_copy`].
     pub fn is_copy(&self) -> bool {
         self.storage.is_copy()

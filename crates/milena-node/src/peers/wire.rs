@@ -284,12 +284,6 @@ pub(super) fn decode_copy_sources(mut frame: &[u8]) -> Option<u32> {
     (frame.try_get_u32().ok()? == 0).then(|| frame.try_get_u32().unwrap_or(0))
 }
 
-/// Decodes the partition requests of the follower `replica`.
-#[deprecated(note = "drops the committed offsets that safety rule 6 needs; use `decode_with_committed`")]
-pub fn decode_requests(frame: Bytes, replica: Member) -> Result<Vec<(u32, PartitionRequest)>, WireError> {
-    Ok(decode_with_committed(frame, replica)?.into_iter().map(|(slot, request, _)| (slot, request)).collect())
-}
-
 /// Decodes the partition requests of the follower `replica`, each with its committed offset or 0.
 pub fn decode_with_committed(
     mut frame: Bytes,

@@ -375,51 +375,6 @@ async fn a_deleted_key_stays_deleted_if_the_leader_fails_during_the_first_upload
     }
 }
 
-/// A log that implements only the required methods of [`LocalLog`].
-struct MinimalLog(Arc<Node>);
-
-impl LocalLog for MinimalLog {
-    fn reader(&self) -> Arc<LogReader> {
-        self.0.reader()
-    }
-
-    fn leads_in(&self, leader_epoch: i32) -> bool {
-        self.0.leads_in(leader_epoch)
-    }
-
-    fn stable_end(&self) -> i64 {
-        self.0.stable_end()
-    }
-
-    fn producers_at(&self, offset: i64) -> Vec<u8> {
-        self.0.producers_at(offset)
-    }
-
-    fn drop_below(&self, leader_epoch: i32, offset: i64) {
-        self.0.drop_below(leader_epoch, offset);
-    }
-
-    fn go_on_from(&self, leader_epoch: i32, log_end: i64, offset: i64) -> bool {
-        self.0.go_on_from(leader_epoch, log_end, offset)
-    }
-
-    fn note_start_known(&self, _: i32) {}
-}
-
-#[tokio::test]
-#[expect(deprecated)]
-async fn a_log_without_remote_state_is_tiered_and_notices_a_missing_manifest() {
-    let bucket = Bucket::in_memory();
-    let (node, _) = filled(&bucket, 0, 2);
-    let keeper = || Keeper::new(node.archived.clone(), Arc::new(MinimalLog(node.clone())), 0);
-    settle(&mut keeper(), &policy()).await;
-    assert_eq!((offsets(&node).await, node.reader().log_start_offset()), (vec![0, 1, 2, 3], 4));
-
-    bucket.delete(&FOLDER.manifest()).await.unwrap();
-    assert!(matches!(keeper().run_round(&policy()).await, Err(TierError::ManifestMissing(_))));
-    assert!(node.archived.producers_before(4).await.unwrap().is_empty());
-}
-
 #[test]
 fn uploads_respect_the_copy_lag() {
     let sealed = |end| SealedSegment { end, bytes: 100, written_ms: 0, newest_ms: 0 };

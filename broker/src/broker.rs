@@ -5,16 +5,18 @@ use std::sync::Arc;
 
 use milena_config::BrokerConfig;
 use milena_control::ControlPlane;
+use milena_coordinators_io::{
+    Coordinators, Lags,
+    share::{QueueMetrics, Queues},
+};
 use milena_mirror_io::Mirrors;
 use milena_node::{
     advertised::Advertised,
-    coordinators::{Coordinators, Lags},
     memory::{self, ClientState},
     metrics::Metrics,
     node::Node,
-    peers::{Identity, Peers},
 };
-use milena_share_io::{QueueMetrics, Queues};
+use milena_peers::{Identity, Peers};
 use milena_storage::LogDirs;
 
 use crate::{

@@ -3,16 +3,15 @@
 use std::path::Path;
 
 use bytes::Bytes;
-use milena_control::embedded::kafka::quorum;
-use milena_control_kubernetes::memory::{CacheLocation, MetadataCache};
+use milena_control_kubernetes::metadata_cache::{CacheLocation, MetadataCache};
 use milena_crds::partition::{Generation, Member};
-use milena_node::peers::{
+use milena_peers::{
     references,
     transport::wire::{Delivery, Reply, Request, decode_section, leader_epochs},
-    wire,
-    wire::PartitionResponse,
+    wire::{self, PartitionResponse},
 };
 use milena_protocol::{FramePiece, Records};
+use milena_standalone::kafka::quorum;
 
 /// Decodes an inter-broker message, whose type the first byte selects, and checks the round trip.
 ///
@@ -125,7 +124,7 @@ pub fn exchange_examples() -> Vec<Vec<u8>> {
 
 /// Decodes a request to rewind group offsets.
 pub fn rewind(input: &[u8]) {
-    let _ = milena_node::coordinators::decode_rewind_request(input);
+    let _ = milena_coordinators_io::decode_rewind_request(input);
 }
 
 /// Returns a seed input for [`rewind`].

@@ -13,11 +13,14 @@ use std::{
     time::{Duration, Instant},
 };
 
-use milena_admin::BrokerCondition;
+use milena_coordinators_io::describe_hanging;
 use milena_crds::mirror::Phase;
-use milena_node::{coordinators::describe_hanging, memory::ClientState, node::Node, peers::Peers};
-use milena_reasons::condition_type::{ACCEPTED, LOAD, MEMORY, RESTORED, TRANSACTIONS};
-use milena_reasons::{AnyReason, Reason, Relayed};
+use milena_node::{memory::ClientState, node::Node};
+use milena_peers::Peers;
+use milena_reasons::{
+    AnyReason, BrokerCondition, Reason, Relayed,
+    condition_type::{ACCEPTED, LOAD, MEMORY, RESTORED, TRANSACTIONS},
+};
 use milena_replicas::{Partition, View, stalls::aside};
 use milena_replication::PeerHealth;
 

@@ -8,15 +8,15 @@ use hyper::{
     body::{Bytes, Incoming},
     header::CONTENT_TYPE,
 };
+use milena_console::Page;
 use milena_http::ServerConfig;
 use milena_isolation::Work;
 use milena_net::{Listener, PendingConnections};
 use milena_node::memory::{self, HTTP_RESPONSES};
-use milena_page::Page;
 use tokio::sync::Semaphore;
 use tracing::debug;
 
-use crate::{connections::uploads::Uploads, page::ConsoleHost, process::BrokerProcess, traffic::Recorder};
+use crate::{connections::uploads::Uploads, console::ConsoleHost, process::BrokerProcess, traffic::Recorder};
 
 /// Maximum number of connections, sized for the kubelet, scrapers, and browsers with 6 connections each. At
 /// the limit a new connection evicts another, so that probes are always answered.

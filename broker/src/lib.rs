@@ -19,6 +19,7 @@ pub mod api;
 mod broker;
 pub mod cli;
 mod connections;
+mod console;
 pub mod disks;
 mod fetch;
 #[cfg(feature = "fuzzing")]
@@ -28,7 +29,6 @@ pub mod http;
 mod local_client;
 pub mod logging;
 pub mod login;
-mod page;
 mod process;
 mod reassign;
 mod reports;
@@ -41,6 +41,4 @@ mod testing;
 mod traffic;
 mod zookeeper;
 
-pub use milena_mirror_io as mirrors;
-pub use milena_node::{advertised, auth, memory, metrics, node, peers};
 pub use temporary::{StartError, TemporaryBroker, start_temporary, start_temporary_with};

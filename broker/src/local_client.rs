@@ -7,14 +7,16 @@ use std::{
 
 use futures::future::BoxFuture;
 use milena_admin::{Dial, Endpoint, Sasl, Stream, host_and_port};
-use milena_certificates::ServerVerifier;
+use milena_certificates::{
+    ServerVerifier,
+    tls::{
+        config::{provider, read_certificates},
+        rustls::{ClientConfig, pki_types::ServerName},
+    },
+};
+use milena_console::{Credentials, LogIn, LoginWays};
 use milena_crds::listeners::{AuthenticationType, ServedListener};
 use milena_node::node::Node;
-use milena_page::{Credentials, LogIn, LoginWays};
-use milena_tls::{
-    config::{provider, read_certificates},
-    rustls::{ClientConfig, pki_types::ServerName},
-};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 

@@ -18,13 +18,13 @@ const MODULE_ALIASES: Aliases = &[
     ("milena_broker::archive", "milena_archive_io"),
     ("milena_broker::auth::login", "milena_broker::login"),
     ("milena_broker::config", "milena_config"),
-    ("milena_broker::lag", "milena_node::coordinators::lag"),
+    ("milena_broker::lag", "milena_coordinators_io::lag"),
     ("milena_broker::mirrors", "milena_mirror_io"),
     ("milena_broker::net", "milena_broker::connections"),
     ("milena_broker::net", "milena_net"),
     ("milena_broker::partitions", "milena_replicas"),
     ("milena_broker::peers::port", "milena_broker::connections::internal_port"),
-    ("milena_broker::queues", "milena_share_io"),
+    ("milena_broker::queues", "milena_coordinators_io::share"),
     ("milena_broker::stalls", "milena_replicas::stalls"),
 ];
 
@@ -99,8 +99,8 @@ mod tests {
     #[test]
     fn modules_are_found_by_the_names_of_earlier_releases() {
         for (given, module, level) in [
-            ("info,milena_broker::peers=debug", "milena_node::peers::isr", "debug"),
-            ("info,milena_broker::peers=debug", "milena_node::coordinators", "info"),
+            ("info,milena_broker::peers=debug", "milena_peers::isr", "debug"),
+            ("info,milena_broker::peers=debug", "milena_coordinators_io", "info"),
             ("info,milena_broker::mirrors=debug", "milena_mirror_io::topics", "debug"),
             ("info,milena_broker=debug", "milena_replicas::read", "debug"),
             ("info,milena_broker::partitions::read=trace", "milena_replicas::read", "trace"),

@@ -2,7 +2,8 @@
 
 use std::{env, path::Path, process::ExitCode};
 
-use milena_broker::{cli::Cli, logging, memory, run};
+use milena_broker::{cli::Cli, logging, run};
+use milena_node::memory;
 
 #[global_allocator]
 static HEAP: milena_system::Heap = milena_system::Heap;

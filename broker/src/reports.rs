@@ -9,18 +9,16 @@ pub(crate) mod usage;
 
 use std::collections::BTreeMap;
 
+use milena_cluster_protocol::{
+    Request,
+    disk_topics::{self, DiskTopic},
+    known_states::{self, PartitionRequest},
+    log_ends::{self, Deletion, Deletions},
+    mirrors,
+};
 use milena_crds::{
     mirror::{MirrorReport, Phase},
     partition::{PartitionKey, RememberedState, Report},
-};
-use milena_internal::{
-    Request, disk_topics,
-    disk_topics::DiskTopic,
-    known_states,
-    known_states::PartitionRequest,
-    log_ends,
-    log_ends::{Deletion, Deletions},
-    mirrors,
 };
 use milena_node::node::Node;
 use milena_replicas::View;

@@ -9,7 +9,8 @@ use std::{
 
 use futures::{FutureExt as _, future::OptionFuture};
 use milena_net::{BindError, Listener};
-use milena_node::{coordinators, memory, peers::transport};
+use milena_node::memory;
+use milena_peers::transport;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::{
     join,
@@ -30,12 +31,12 @@ use crate::{
 };
 
 mod control;
-pub(crate) mod embedded;
 mod forwarding;
 #[cfg(feature = "kubernetes")]
 mod kubernetes;
 mod legacy_throttles;
 mod settings;
+pub(crate) mod standalone;
 
 use settings::StartupConfig;
 
@@ -59,7 +60,7 @@ const LOG_FILES_DIVISOR: u64 = 4;
 /// A one-line reason why the broker could not start or continue.
 pub fn run(cli: Cli) -> Result<(), String> {
     if let Some(command) = &cli.command {
-        return control::send_command(embedded::main_dir(&cli)?, command);
+        return control::send_command(standalone::main_dir(&cli)?, command);
     }
     raise_open_file_limit();
     if let Some(files) = getrlimit(Resource::Nofile).current {
@@ -80,7 +81,7 @@ pub fn run(cli: Cli) -> Result<(), String> {
         .map_err(|error| format!("cannot start threads: {error}"))?;
     // `block_on` would compile an unboxed future three times.
     match cli.kubernetes.cluster {
-        None => runtime.block_on(embedded::run(cli).boxed_local()),
+        None => runtime.block_on(standalone::run(cli).boxed_local()),
         #[cfg(feature = "kubernetes")]
         Some(_) => runtime.block_on(kubernetes::run(cli).boxed_local()),
         #[cfg(not(feature = "kubernetes"))]
@@ -126,11 +127,14 @@ impl Running {
         let manager = tokio::spawn(manager.run(stop.subscribe()));
         broker.node.wait_until_ready().await;
         broker.peers.start(stop.subscribe());
-        for kind in &coordinators::KINDS {
+        for kind in &milena_coordinators_io::KINDS {
             tokio::spawn((kind.follow)(broker.coordinators.clone(), stop.subscribe()));
         }
-        tokio::spawn(coordinators::check_open_transactions(broker.coordinators.clone(), stop.subscribe()));
-        tokio::spawn(coordinators::rewind_offsets(broker.coordinators.clone(), stop.subscribe()));
+        tokio::spawn(milena_coordinators_io::check_open_transactions(
+            broker.coordinators.clone(),
+            stop.subscribe(),
+        ));
+        tokio::spawn(milena_coordinators_io::rewind_offsets(broker.coordinators.clone(), stop.subscribe()));
         broker.queues.end_at(stop.subscribe());
         tokio::spawn(broker.mirrors.clone().follow_plans(stop.subscribe()));
         let members =

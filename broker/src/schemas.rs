@@ -12,13 +12,13 @@ use std::{
     time::Duration,
 };
 
-use milena_internal::schemas::{Request as SchemaRequest, Response as SchemaResponse};
+use milena_cluster_protocol::schemas::{Request as SchemaRequest, Response as SchemaResponse};
 use milena_node::{
     auth::Requester,
     memory::MemoryError,
     node::{Node, SchemaSnapshot},
-    peers::Peers,
 };
+use milena_peers::Peers;
 use milena_registry::{Error, Method, Outcome, Progress, Reply, Request, Rights};
 use milena_replicas::stalls::{aside, watched};
 use prometheus_client::metrics::{counter::Counter, family::Family, gauge::Gauge};

@@ -13,7 +13,7 @@ mod scan;
 
 use std::{sync::Arc, time::Duration};
 
-use milena_node::peers::Peers;
+use milena_peers::Peers;
 use milena_replicas::{Partition, clock};
 use milena_storage::{Pace, StorageError, verification_requests};
 use tokio::{

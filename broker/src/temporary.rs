@@ -18,7 +18,7 @@ use tokio::sync::oneshot;
 
 use crate::{
     cli::Cli,
-    run::embedded::{self, ServeError},
+    run::standalone::{self, ServeError},
 };
 
 /// Maximum number of attempts to start, each on other ports. Additional brokers and listeners need the ports
@@ -98,7 +98,7 @@ fn start(mut cli: Cli) -> Result<TemporaryBroker, ServeError> {
         };
         let runtime = runtime.map_err(|error| ServeError::from(format!("cannot start threads: {error}")));
         let served = runtime.and_then(|runtime| {
-            runtime.block_on(embedded::serve(
+            runtime.block_on(standalone::serve(
                 cli,
                 &|serving| drop(sender.send(Ok(serving))),
                 Box::pin(dropped),

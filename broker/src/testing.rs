@@ -2,11 +2,14 @@
 
 use std::{path::Path, sync::Arc};
 
+use milena_cluster_protocol::KeyPair;
 use milena_config::{BrokerConfig, Values};
-use milena_control::embedded::Embedded;
-use milena_internal::KeyPair;
-pub use milena_node::testing::{broker_info, cluster, host};
-use milena_node::{advertised::Advertised, peers::Identity, testing::log_dirs};
+pub use milena_node::testing::broker_info;
+use milena_node::{advertised::Advertised, testing::log_dirs};
+use milena_peers::Identity;
+pub use milena_peers::testing::host;
+use milena_standalone::Standalone;
+pub use milena_standalone::testing::cluster;
 
 use crate::{api, broker::Broker};
 
@@ -16,7 +19,7 @@ pub fn broker(folder: &Path) -> Arc<Broker> {
 }
 
 /// Returns broker `id` of `cluster`, which identifies itself with `key`.
-pub fn broker_of(cluster: &Arc<Embedded>, id: i32, folder: &Path, key: &KeyPair) -> Arc<Broker> {
+pub fn broker_of(cluster: &Arc<Standalone>, id: i32, folder: &Path, key: &KeyPair) -> Arc<Broker> {
     let (dirs, identity) = (log_dirs(id, folder), Identity::new(key).unwrap());
     let config = Arc::new(BrokerConfig::new(Values::default()));
     Arc::new(Broker::new(id, Advertised::AsRegistered, config, cluster.clone(), dirs, identity, api::names()))

@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use milena_page::Traffic;
+use milena_console::Traffic;
 use parking_lot::Mutex;
 use tokio::time::{MissedTickBehavior, interval, sleep};
 

@@ -168,10 +168,10 @@ pub const BELIEVED_DEAD: &str = "milena.dev/believed-dead";
 /// valid only while [`OPERATOR_KEY`] has the same key, because an operator of an earlier release restores the
 /// routes but leaves this annotation behind.
 pub const WITHDRAWN: &str = "milena.dev/withdrawn";
-/// Annotation of a broker's Lease: the version of the `milena-internal` protocol that it supports.
+/// Annotation of a broker's Lease: the version of the `milena-cluster-protocol` protocol that it supports.
 pub const INTERNAL_VERSION: &str = "milena.dev/internal-version";
 /// Annotation of a broker's Lease: the port and key for connections from other brokers and the operator, in
-/// the format that the crate `milena-internal` defines. Brokers that run Milena's first release do not set
+/// the format that the crate `milena-cluster-protocol` defines. Brokers that run Milena's first release do not set
 /// it.
 pub const INTERNAL_ENDPOINT: &str = "milena.dev/internal-endpoint";
 /// Annotation of a broker's Lease, written by the operator: the key with which the broker authenticates the

@@ -12,13 +12,14 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use milena_cluster_protocol::{
+    DecodeError, Endpoint, MAX_FRAME, disk_topics,
+    known_states::{self, PartitionRequest},
+    log_ends, mirrors, read_frame, schemas, usage,
+};
 use milena_controller::mirrors::Reports;
 use milena_crds::mirror::MirrorReport;
 use milena_crds::partition::PartitionKey;
-use milena_internal::known_states::{self, PartitionRequest};
-use milena_internal::{
-    DecodeError, Endpoint, MAX_FRAME, disk_topics, log_ends, mirrors, read_frame, schemas, usage,
-};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 use tokio::time::{sleep, timeout};
 

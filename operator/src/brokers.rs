@@ -20,10 +20,10 @@ use std::time::Duration;
 
 use k8s_openapi::api::coordination::v1::Lease;
 use kube::ResourceExt as _;
+use milena_cluster_protocol::introduction::members::Members;
 use milena_controller::broker::Broker;
 use milena_controller::lease::{Instant, LeaseSnapshot, Leases};
 use milena_crds::names;
-use milena_internal::introduction::members::Members;
 
 use crate::watch::version_of;
 use lease::{ParsedLease, PublishedState, read};

@@ -4,8 +4,9 @@
 use std::io;
 use std::time::Duration;
 
-use milena_internal::tls::proven_key;
-use milena_internal::{Endpoint, Introduction, KeyPair, Member, PublicKey, Tls, introduce};
+use milena_cluster_protocol::{
+    Endpoint, Introduction, KeyPair, Member, PublicKey, Tls, introduce, tls::proven_key,
+};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;

@@ -13,9 +13,9 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference}
 use kube::api::{Api, ApiResource, DynamicObject, Patch, PatchParams};
 use kube::runtime::events::EventType;
 use kube::{Resource as _, ResourceExt as _};
+use milena_cluster_protocol::introduction::members;
 use milena_crds::v1alpha1::KafkaCluster;
 use milena_crds::{GROUP, names};
-use milena_internal::introduction::members;
 use milena_reasons::Reason;
 use serde_json::json;
 

@@ -18,13 +18,13 @@ use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::{Pod, Secret};
 use kube::core::{DynamicObject, PartialObjectMeta};
 use kube::{Resource, ResourceExt as _};
+use milena_cluster_protocol::introduction::members;
 use milena_controller::{Controller, Removal};
 use milena_crds::accepted::Accepted;
 use milena_crds::listeners::ListenerType;
 use milena_crds::topic::requests::HasCompletedRequests as _;
 use milena_crds::v1alpha1::{KafkaCluster, KafkaClusterSpec};
 use milena_crds::{KafkaMirror, KafkaPartitions, KafkaTopic, KafkaUser, names};
-use milena_internal::introduction::members;
 use tokio::sync::{Notify, watch};
 
 use crate::brokers::Brokers;

@@ -52,7 +52,7 @@ class Target(operated.Cluster):
             self.kubeconfig = self.plane.root / "relay.kubeconfig"
             text = self.plane.admin.read_text()
             self.kubeconfig.write_text(text.replace(f":{self.plane.port}", f":{self.relay.port}"))
-        super().run_broker(number, MILENA_LOG="info,milena_node::peers::fetcher=debug")
+        super().run_broker(number, MILENA_LOG="info,milena_peers::fetcher=debug")
         self.kubeconfig = self.plane.admin
 
     def leaders(self):

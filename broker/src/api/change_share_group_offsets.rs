@@ -10,7 +10,7 @@ use milena_coordinators::groups::{
     consumer::{Refusal, Topic},
     share::{Failure, OffsetsResponse, StartOffsets},
 };
-use milena_node::coordinators::{Coordinators, show_topics};
+use milena_coordinators_io::{Coordinators, show_topics};
 use milena_protocol::messages::{
     AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse, DeleteShareGroupOffsetsRequest,
     DeleteShareGroupOffsetsResponse,

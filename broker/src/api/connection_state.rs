@@ -1,6 +1,6 @@
 //! The state that handlers keep for as long as a connection is open.
 
-use milena_share_io::ConnectionSessions;
+use milena_coordinators_io::share::ConnectionSessions;
 
 use super::Call;
 use crate::fetch::PreviousFetch;

@@ -16,8 +16,8 @@ use milena_coordinators::groups::{
     consumer::{DescribedMember, Description},
     log::HeldPartitions,
 };
+use milena_coordinators_io::Coordinators;
 use milena_mirror_io::{Mirrors, coordinators::proxied_response};
-use milena_node::coordinators::Coordinators;
 use uuid::Uuid;
 
 use super::{

@@ -13,8 +13,8 @@ use milena_coordinators::groups::{
     consumer::{Heartbeat, HeartbeatRequest, HeartbeatResponse, Refusal, TopicRegex, Viewer},
     log::Partitions,
 };
+use milena_coordinators_io::{Coordinators, show_topics};
 use milena_mirror_io::{Mirrors, coordinators::proxied_response};
-use milena_node::coordinators::{Coordinators, show_topics};
 use tokio::sync::oneshot;
 use uuid::Uuid;
 

@@ -7,8 +7,8 @@ use kafka_protocol::messages::{
 };
 use milena_auth::acl::{AclOperation, AclResourceType};
 use milena_coordinators::groups::{Error, Response};
+use milena_coordinators_io::{Coordinators, show_topics};
 use milena_mirror_io::{Mirrors, coordinators::group_outcome};
-use milena_node::coordinators::{Coordinators, show_topics};
 
 use super::{Call, strings::code};
 

@@ -14,7 +14,7 @@ use kafka_protocol::{
 use milena_auth::acl::{AclOperation, AclResourceType};
 use milena_control::Refusal;
 use milena_mirror_io::{Mirrors, TopicProxy};
-use milena_node::peers::Peers;
+use milena_peers::Peers;
 use milena_replicas::{Partition, PartitionError};
 use tokio::time::{Instant, sleep};
 

@@ -1,5 +1,6 @@
 //! DescribeCluster (KIP-700).
 
+use bytes::Bytes;
 use kafka_protocol::{
     ResponseError,
     messages::{
@@ -8,9 +9,12 @@ use kafka_protocol::{
     },
     protocol::StrBytes,
 };
-use milena_admin::{BrokerCondition, CONDITIONS_TAG, ELECTIONS_TAG, ElectionNotice, HOLDS_TAG};
+use milena_admin::{CONDITIONS_TAG, ELECTIONS_TAG, HOLDS_TAG};
 use milena_auth::acl::AclOperation;
-use milena_node::{coordinators::Coordinators, peers::Peers};
+use milena_coordinators_io::Coordinators;
+use milena_peers::Peers;
+use milena_reasons::BrokerCondition;
+use serde::Serialize;
 
 use super::{Call, endpoint, metadata::controller, operations};
 use crate::health;
@@ -69,20 +73,18 @@ pub async fn handle(
                 "the details require Describe on the cluster".clone_into(&mut condition.message);
             }
         }
-        response.unknown_tagged_fields.insert(CONDITIONS_TAG, BrokerCondition::encode(&conditions));
+        response.unknown_tagged_fields.insert(CONDITIONS_TAG, to_json(&conditions));
     }
     if request.unknown_tagged_fields.contains_key(&HOLDS_TAG)
         && call.is_allowed_on_cluster(AclOperation::Describe).await
     {
-        response
-            .unknown_tagged_fields
-            .insert(HOLDS_TAG, BrokerCondition::encode(&health::holds(&peers.node)));
+        response.unknown_tagged_fields.insert(HOLDS_TAG, to_json(&health::holds(&peers.node)));
     }
     if request.unknown_tagged_fields.contains_key(&ELECTIONS_TAG)
         && call.is_allowed_on_cluster(AclOperation::Describe).await
     {
         let elections = Box::pin(health::elections(&peers.node)).await;
-        response.unknown_tagged_fields.insert(ELECTIONS_TAG, ElectionNotice::encode(&elections));
+        response.unknown_tagged_fields.insert(ELECTIONS_TAG, to_json(&elections));
     }
     response
         .with_cluster_authorized_operations(may)
@@ -90,4 +92,9 @@ pub async fn handle(
         .with_cluster_id(StrBytes::from_string(view.image.cluster_id.to_string()))
         .with_controller_id(controller(&view.image))
         .with_brokers(brokers)
+}
+
+/// Encodes the value of one of Milena's tagged fields.
+fn to_json(items: &[impl Serialize]) -> Bytes {
+    serde_json::to_vec(items).unwrap_or_default().into()
 }

@@ -32,6 +32,7 @@ use milena_control::{
     Refusal,
     cluster::{Features, OBJECT_STORAGE},
 };
+use milena_coordinators_io::{Coordinators, share::Queues};
 use milena_crds::{
     partition::PartitionState,
     settings,
@@ -40,8 +41,7 @@ use milena_crds::{
         TOPIC_SETTINGS, Update,
     },
 };
-use milena_node::{auth::authorization::unauthorized, coordinators::Coordinators};
-use milena_share_io::Queues;
+use milena_node::auth::authorization::unauthorized;
 
 use super::{Call, broker_identity, broker_loggers, memory::ENTRY_BYTES};
 

@@ -12,8 +12,8 @@ use milena_coordinators::groups::{
     Error,
     classic::{DescribedMember, Description, State},
 };
+use milena_coordinators_io::Coordinators;
 use milena_mirror_io::{Mirrors, coordinators::proxied_response};
-use milena_node::coordinators::Coordinators;
 
 use super::{
     Call,

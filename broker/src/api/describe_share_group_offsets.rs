@@ -9,7 +9,7 @@ use milena_coordinators::{
     groups::{Error, consumer::Refusal},
     share_state::SharePartitionKey,
 };
-use milena_node::coordinators::{Coordinators, MAX_CONCURRENT_SHARE_REQUESTS, log_ends};
+use milena_coordinators_io::{Coordinators, MAX_CONCURRENT_SHARE_REQUESTS, log_ends};
 use milena_protocol::messages::{
     DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse,
     describe_share_group_offsets_request::{

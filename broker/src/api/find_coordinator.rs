@@ -11,12 +11,9 @@ use kafka_protocol::{
 use milena_auth::acl::{AclOperation, AclResourceType, CLUSTER_NAME};
 use milena_control::Refusal;
 use milena_coordinators::{groups::partition_for, share_state::SharePartitionKey};
-use milena_node::{
-    auth::authorization::unauthorized,
-    coordinators::KINDS,
-    peers::{Peers, wait_for_next_leader},
-    topics,
-};
+use milena_coordinators_io::KINDS;
+use milena_node::{auth::authorization::unauthorized, topics};
+use milena_peers::{Peers, wait_for_next_leader};
 
 use super::{Call, endpoint};
 

@@ -25,7 +25,7 @@ use kafka_protocol::{
 };
 use milena_config::ReplicationTransport;
 use milena_control::cluster::Topic;
-use milena_node::peers::Peers;
+use milena_peers::Peers;
 use milena_replicas::Partition;
 
 use super::Call;

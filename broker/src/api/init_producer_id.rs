@@ -7,8 +7,8 @@ use kafka_protocol::{
 };
 use milena_auth::acl::{AclOperation, AclResourceType, CLUSTER_NAME};
 use milena_coordinators::transactions::{Init, Producer};
+use milena_coordinators_io::{Coordinators, new_producer_id};
 use milena_mirror_io::{Mirrors, coordinators::proxied_response};
-use milena_node::coordinators::{Coordinators, new_producer_id};
 
 use super::{Call, transactions::code};
 

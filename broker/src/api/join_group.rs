@@ -9,8 +9,8 @@ use milena_coordinators::groups::{
     Error, Response,
     classic::{JoinRequest, JoinResponse, Protocol},
 };
+use milena_coordinators_io::{Coordinators, show_topics};
 use milena_mirror_io::{Mirrors, coordinators::proxied_response};
-use milena_node::coordinators::{Coordinators, show_topics};
 use uuid::Uuid;
 
 use super::{

@@ -9,8 +9,8 @@ use milena_coordinators::groups::{
     Error,
     classic::{LeavingMember, LeftMember},
 };
+use milena_coordinators_io::{Coordinators, show_topics};
 use milena_mirror_io::{Mirrors, coordinators::group_outcome};
-use milena_node::coordinators::{Coordinators, show_topics};
 
 use super::{
     Call,

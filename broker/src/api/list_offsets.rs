@@ -7,6 +7,7 @@ use std::{
 };
 
 use futures::future::join_all;
+use milena_peers::Peers;
 
 use kafka_protocol::{
     ResponseError,
@@ -19,7 +20,6 @@ use kafka_protocol::{
 use milena_admin::REMOTE_FAILURE_TAG;
 use milena_auth::acl::{AclOperation, AclResourceType};
 use milena_control::cluster::Topic;
-use milena_node::peers::Peers;
 use milena_protocol::{
     client::{EARLIEST, LATEST},
     legacy::max_num_offsets,

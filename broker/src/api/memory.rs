@@ -4,11 +4,9 @@ use std::pin::Pin;
 
 use futures::future::{JoinAll, join_all};
 use kafka_protocol::ResponseError;
+use milena_coordinators_io::{GroupCoordinator, HostedMachine, TransactionCoordinator};
 use milena_isolation::Holder;
-use milena_node::{
-    coordinators::{GroupCoordinator, HostedMachine, TransactionCoordinator},
-    memory::{ClientState, MemoryError, REQUEST_BUDGET, process_budgets},
-};
+use milena_node::memory::{ClientState, MemoryError, REQUEST_BUDGET, process_budgets};
 use milena_records::BatchHeader;
 use milena_replicas::{Partition, PartitionError};
 use milena_storage::producer::NEW_PRODUCER_BYTES;

@@ -21,10 +21,8 @@ use milena_control::cluster::{ClusterImage, Topic};
 use milena_crds::partition::{PartitionKey, PartitionState};
 use milena_isolation::Work;
 use milena_mirror_io::{Mirrors, TopicProxy};
-use milena_node::{
-    peers::{Peers, transport::ingress_in_zone, wait_for_next_leader},
-    topics,
-};
+use milena_node::topics;
+use milena_peers::{Peers, transport::ingress_in_zone, wait_for_next_leader};
 use tokio::time::timeout;
 use uuid::Uuid;
 

@@ -15,8 +15,8 @@ use milena_coordinators::groups::{
     Error, Response,
     offsets::{CommitPartition, CommitRequest, CommitTopic, CommittedTopic},
 };
+use milena_coordinators_io::{Codes, Coordinators};
 use milena_mirror_io::{Mirrors, coordinators::NotProxied};
-use milena_node::coordinators::{Codes, Coordinators};
 use milena_replicas::View;
 use uuid::Uuid;
 

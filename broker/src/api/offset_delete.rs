@@ -15,8 +15,8 @@ use milena_coordinators::groups::{
     Error, Response,
     offsets::{DeleteOffsetsRequest, DeletedOffset},
 };
+use milena_coordinators_io::Coordinators;
 use milena_mirror_io::{Mirrors, coordinators::NotProxied};
-use milena_node::coordinators::Coordinators;
 
 use super::{
     Call,

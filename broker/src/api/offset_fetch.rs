@@ -20,8 +20,8 @@ use milena_coordinators::groups::{
     Error,
     offsets::{FetchTopic, FetchedOffset, FetchedTopic},
 };
+use milena_coordinators_io::Coordinators;
 use milena_mirror_io::{Mirrors, coordinators::group_outcome};
-use milena_node::coordinators::Coordinators;
 use milena_replicas::View;
 
 use super::{

@@ -11,7 +11,7 @@ use kafka_protocol::{
     },
 };
 use milena_auth::acl::{AclOperation, AclResourceType};
-use milena_node::peers::Peers;
+use milena_peers::Peers;
 use milena_replicas::{PartitionError, View};
 
 use super::{Call, ingress::ForLeaders};

@@ -28,14 +28,11 @@ use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use milena_control::quotas::Quota;
 use milena_coordinators::Guard;
+use milena_coordinators_io::{Codes, Coordinators, Membership, join};
 use milena_isolation::{WritePacer, aside};
 use milena_mirror_io::{ProduceProxy, ProxiedProduce};
 use milena_net::LazyTimer;
-use milena_node::{
-    auth::quotas::percent_seconds,
-    coordinators::{Codes, Coordinators, Membership, join},
-    transport_state::PendingResults,
-};
+use milena_node::{auth::quotas::percent_seconds, transport_state::PendingResults};
 use milena_protocol::{ProduceRequest, ProducedTopic};
 use milena_reasons::Reason;
 use milena_replicas::{Acks, Partition, PartitionError, ProduceVersion, Produced, Waiter};

@@ -7,6 +7,9 @@ use kafka_protocol::ResponseError;
 use milena_auth::acl::{AclOperation, AclResourceType};
 use milena_control::{Refusal, cluster::SHARE_VERSION};
 use milena_coordinators::share_partition::{AcknowledgeError, Acknowledgements};
+use milena_coordinators_io::share::{
+    FINAL_EPOCH, INITIAL_EPOCH, PartitionId, PendingAcknowledgements, Queues, Session, Settings, led_replica,
+};
 use milena_protocol::{
     StrBytes,
     messages::{
@@ -17,9 +20,6 @@ use milena_protocol::{
     },
 };
 use milena_replicas::View;
-use milena_share_io::{
-    FINAL_EPOCH, INITIAL_EPOCH, PartitionId, PendingAcknowledgements, Queues, Session, Settings, led_replica,
-};
 use uuid::Uuid;
 
 use super::{Call, endpoint};

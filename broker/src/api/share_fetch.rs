@@ -6,6 +6,9 @@ use std::{collections::BTreeMap, sync::Arc};
 use kafka_protocol::ResponseError;
 use milena_auth::acl::{AclOperation, AclResourceType};
 use milena_coordinators::share_partition::FetchLimits;
+use milena_coordinators_io::share::{
+    FINAL_EPOCH, FetchAttempt, FetchParams, INITIAL_EPOCH, Outcome, PartitionId, Queues, Session, Settings,
+};
 use milena_node::{memory, metrics::OTHERS};
 use milena_protocol::{
     StrBytes,
@@ -15,9 +18,6 @@ use milena_protocol::{
             AcquiredRecords, LeaderIdAndEpoch, NodeEndpoint, PartitionData, ShareFetchableTopicResponse,
         },
     },
-};
-use milena_share_io::{
-    FINAL_EPOCH, FetchAttempt, FetchParams, INITIAL_EPOCH, Outcome, PartitionId, Queues, Session, Settings,
 };
 use tokio::{
     task::yield_now,

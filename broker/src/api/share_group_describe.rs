@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use milena_auth::acl::{AclOperation, AclResourceType};
 use milena_control::cluster::ClusterImage;
 use milena_coordinators::groups::{Error, consumer::Refusal, share::DescribedMember};
-use milena_node::coordinators::Coordinators;
+use milena_coordinators_io::Coordinators;
 use milena_protocol::messages::{
     ShareGroupDescribeRequest, ShareGroupDescribeResponse,
     share_group_describe_response::{Assignment, DescribedGroup, Member, TopicPartitions},

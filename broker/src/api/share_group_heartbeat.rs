@@ -7,7 +7,7 @@ use milena_coordinators::groups::{
     consumer::{Heartbeat, HeartbeatResponse, Refusal},
     share::HeartbeatRequest,
 };
-use milena_node::coordinators::{Coordinators, show_topics};
+use milena_coordinators_io::{Coordinators, show_topics};
 use milena_protocol::messages::{
     ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse,
     share_group_heartbeat_response::{Assignment, TopicPartitions},

@@ -6,7 +6,8 @@ use kafka_protocol::ResponseError;
 use milena_auth::acl::{AclOperation, AclResourceType, CLUSTER_NAME};
 use milena_control::{Refusal, cluster::ClusterImage};
 use milena_coordinators::share_state::{Request, SharePartitionKey, State, StateBatch, Summary};
-use milena_node::{auth::authorization::unauthorized, coordinators::Coordinators};
+use milena_coordinators_io::Coordinators;
+use milena_node::auth::authorization::unauthorized;
 use milena_protocol::{StrBytes, messages::*};
 use uuid::Uuid;
 

@@ -9,8 +9,8 @@ use milena_coordinators::groups::{
     log::streams::{self, InternalTopic, Pairs, Role, Tasks, by_subtopology},
     streams::{DescribedMember, Description, TaskOffsets},
 };
+use milena_coordinators_io::Coordinators;
 use milena_mirror_io::{Mirrors, coordinators::proxied_response};
-use milena_node::coordinators::Coordinators;
 use milena_protocol::messages::{
     StreamsGroupDescribeRequest, StreamsGroupDescribeResponse,
     streams_group_describe_response::{

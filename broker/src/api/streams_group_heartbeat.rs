@@ -14,9 +14,9 @@ use milena_coordinators::groups::{
     log::streams::Topology,
     streams::{HeartbeatRequest, HeartbeatResponse},
 };
+use milena_coordinators_io::{Coordinators, show_topics};
 use milena_crds::names;
 use milena_mirror_io::{Mirrors, coordinators::proxied_response};
-use milena_node::coordinators::{Coordinators, show_topics};
 use milena_protocol::messages::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
 use tokio::sync::oneshot;
 

@@ -15,14 +15,12 @@ use kafka_protocol::{
 };
 use milena_control::cluster::{ClusterImage, Topic};
 use milena_coordinators::groups::partition_for;
-use milena_net::Peer;
-use milena_node::{
-    auth::Requester,
-    coordinators::{
-        OFFSETS_TOPIC,
-        testing::{install, led_in, partition, start},
-    },
+use milena_coordinators_io::{
+    OFFSETS_TOPIC,
+    testing::{install, led_in, partition, start},
 };
+use milena_net::Peer;
+use milena_node::auth::Requester;
 use milena_records::BatchBuilder;
 use milena_replicas::{
     Hosted, HostedTopic, Partition, View,

@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use kafka_protocol::protocol::{Decodable, Encodable};
 use milena_coordinators::groups::{Error, consumer::Refusal};
-use milena_node::coordinators::Coordinators;
+use milena_coordinators_io::Coordinators;
 use milena_protocol::messages::{
     StreamsGroupTopologyDescriptionUpdateRequest as Request,
     StreamsGroupTopologyDescriptionUpdateResponse as Response, streams_group_describe_response as shown,

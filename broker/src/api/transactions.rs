@@ -19,15 +19,12 @@ use kafka_protocol::{
 use milena_auth::acl::{AclOperation, AclResourceType, CLUSTER_NAME};
 use milena_control::cluster::ClusterImage;
 use milena_coordinators::transactions::{Add, End, Error, Generation, Producer, Topics};
+use milena_coordinators_io::{Coordinators, OFFSETS_TOPIC, TransactionCoordinator, new_producer_id};
 use milena_mirror_io::{
     Mirrors,
     coordinators::{ANCHOR_TAG, NotProxied, proxied_response},
 };
-use milena_node::{
-    coordinators::{Coordinators, OFFSETS_TOPIC, TransactionCoordinator, new_producer_id},
-    memory::ClientState,
-    topics,
-};
+use milena_node::{memory::ClientState, topics};
 
 use super::Call;
 

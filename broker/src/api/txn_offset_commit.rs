@@ -21,11 +21,11 @@ use milena_coordinators::{
     transactions,
     transactions::{Generation, Producer, Topics},
 };
+use milena_coordinators_io::{Coordinators, Membership, OFFSETS_TOPIC, join};
 use milena_mirror_io::{
     Mirrors,
     coordinators::{InTransaction, NotProxied},
 };
-use milena_node::coordinators::{Coordinators, Membership, OFFSETS_TOPIC, join};
 use milena_protocol::messages::{
     TxnOffsetCommitRequest, TxnOffsetCommitResponse,
     txn_offset_commit_request::TxnOffsetCommitRequestTopic,

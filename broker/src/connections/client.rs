@@ -19,7 +19,6 @@ use milena_node::{
     auth::{Requester, quotas::Timed},
     memory,
     metrics::{RequestStage, RequestTimer},
-    peers,
     write::{idle, write_bytes, write_frame_within},
 };
 use milena_protocol::{ProduceRequest, RequestHead};
@@ -148,11 +147,11 @@ pub async fn serve(
         match event {
             Event::ResponseReady => client.respond_to_oldest().await?,
             Event::Frame(frame) => match frame? {
-                Some(frame) if peers::is_exchange(&frame.bytes) => {
+                Some(frame) if milena_peers::is_exchange(&frame.bytes) => {
                     // The peer is a broker, so size its socket buffers as if it were the only connection.
                     // Client buffers shrink as connections are added, but there are only a few brokers.
                     client.connection.prepare(&config, 1)?;
-                    return peers::serve_first_release(
+                    return milena_peers::serve_first_release(
                         client.connection,
                         frame.bytes,
                         client.broker.peers.clone(),
@@ -224,7 +223,7 @@ impl Client {
             return Ok(());
         }
         self.respond_to_pending().await?;
-        if let Some(question) = peers::question_of_first_release(&self.broker.peers, &frame.bytes) {
+        if let Some(question) = milena_peers::question_of_first_release(&self.broker.peers, &frame.bytes) {
             let response = reports::respond(&self.broker, &question?);
             return write_bytes(&self.connection, &self.broker.node, &response).await;
         }
@@ -403,11 +402,11 @@ mod tests {
         net::TcpStream,
     };
 
-    use milena_net::Listener;
-    use milena_node::coordinators::{
+    use milena_coordinators_io::{
         Lags,
         testing::{install, partition, start},
     };
+    use milena_net::Listener;
     use milena_replicas::testing::TEST_TIMEOUT;
     use tokio::{runtime::Builder, task::spawn_blocking, time::sleep};
 

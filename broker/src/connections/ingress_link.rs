@@ -12,14 +12,12 @@ use std::{
 use bytes::Bytes;
 use futures::{FutureExt as _, StreamExt as _, stream::FuturesUnordered};
 use milena_net::Connection;
-use milena_node::{
-    memory,
-    peers::{
-        frame::{self, Frames},
-        transport::{
-            self, HEARTBEAT_INTERVAL,
-            wire::{Delivery, Reply, decode_section},
-        },
+use milena_node::memory;
+use milena_peers::{
+    frame::{self, Frames},
+    transport::{
+        self, HEARTBEAT_INTERVAL,
+        wire::{Delivery, Reply, decode_section},
     },
 };
 use milena_replicas::ObjectBytes;

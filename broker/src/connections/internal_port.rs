@@ -7,20 +7,22 @@ use std::{io, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use milena_archive_io::{answer_restore_point, save_packed};
-use milena_internal::{Member, Request, isr_changes, lag, log_ends, packs, repair, restore_points, schemas};
+use milena_cluster_protocol::{
+    Member, Request, isr_changes, lag, log_ends, packs, repair, restore_points, schemas,
+};
+use milena_coordinators_io::handle_lag_request;
 use milena_net::{Connection, ConnectionLimits, Connections, FairShare, Listener, Slot};
 use milena_node::{
     auth::Requester,
-    coordinators::handle_lag_request,
-    peers::{
-        OperatorConnection,
-        frame::{self, Frames},
-        identity::{Proven, receive, until_replaced},
-        relay_isr_changes, session,
-        transport::{self, wire::Request as TransportRequest},
-        wire,
-    },
     write::{write_bytes, write_frame},
+};
+use milena_peers::{
+    OperatorConnection,
+    frame::{self, Frames},
+    identity::{Proven, receive, until_replaced},
+    relay_isr_changes, session,
+    transport::{self, wire::Request as TransportRequest},
+    wire,
 };
 use tokio::{sync::watch, task::JoinSet, time::sleep};
 use tracing::{Instrument as _, debug, info_span, warn};

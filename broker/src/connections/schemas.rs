@@ -8,7 +8,7 @@ use hyper::{
     body::{Bytes, Incoming},
     header::{AUTHORIZATION, CONTENT_TYPE, HeaderValue, ORIGIN, WWW_AUTHENTICATE},
 };
-use milena_internal::schemas::Request as SchemaRequest;
+use milena_cluster_protocol::schemas::Request as SchemaRequest;
 use milena_net::Listener;
 use milena_node::memory::{self, HTTP_RESPONSES, MemoryError};
 use milena_registry::{Error, Reply};

@@ -295,7 +295,7 @@ fn cleanable(replica: &Arc<Partition>, now_ms: i64) -> Result<Option<Cleanable>,
 #[cfg(test)]
 mod tests {
     use milena_config::Values;
-    use milena_node::coordinators::testing::partition;
+    use milena_coordinators_io::testing::partition;
     use milena_records::BatchBuilder;
     use milena_replicas::HostedTopic;
     use milena_replicas::testing::until;

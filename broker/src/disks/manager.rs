@@ -10,14 +10,11 @@ use std::{
 use milena_archive_io::tiering::attach_bucket;
 use milena_config::{BrokerConfig, TopicConfig};
 use milena_control::cluster::{ClusterImage, Topic};
+use milena_coordinators_io::{self, Coordinators};
 use milena_crds::partition::{Member, PartitionKey};
+use milena_node::node::{Node, generation};
 use milena_node::retention::remove_later;
-use milena_node::{
-    coordinators,
-    coordinators::Coordinators,
-    node::{Node, generation},
-    peers::Peers,
-};
+use milena_peers::Peers;
 use milena_records::deletion;
 use milena_replicas::{Hosted, HostedTopic, Partition, View};
 use milena_storage::{Garbage, LogDir, LogDirs, PartitionDir, TopicPartition};
@@ -217,7 +214,7 @@ impl Manager {
 
     /// Reports the partitions that this broker cannot serve, so that another replica can lead them.
     fn report_unserved(&mut self) {
-        let mut unserved = coordinators::unreadable(&self.coordinators);
+        let mut unserved = milena_coordinators_io::unreadable(&self.coordinators);
         unserved.extend(self.node.view().hosted.unserved());
         if unserved != self.reported_unserved {
             self.reported_unserved.clone_from(&unserved);

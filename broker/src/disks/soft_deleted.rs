@@ -8,8 +8,8 @@ use std::{
 
 use milena_control::cluster::{ClusterImage, Topic};
 use milena_coordinators::transactions::{Marker, Producer};
+use milena_coordinators_io::{Coordinators, Orphans};
 use milena_crds::deleted::DeletedTopic;
-use milena_node::coordinators::{Coordinators, Orphans};
 use milena_node::node::Node;
 use milena_node::retention;
 use milena_records::deletion;

@@ -1,9 +1,7 @@
 //! Reports replicas that disagree about committed records (safety rule 6).
 
-use milena_admin::BrokerCondition;
 use milena_node::node::Node;
-use milena_reasons::Reason;
-use milena_reasons::condition_type::RECORDS_INTACT;
+use milena_reasons::{BrokerCondition, Reason, condition_type::RECORDS_INTACT};
 use milena_replicas::Partition;
 use milena_replication::Dispute;
 

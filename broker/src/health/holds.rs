@@ -2,11 +2,9 @@
 //! by a failing bucket or an etcd restore have their own conditions.
 
 use k8s_openapi::jiff::Timestamp;
-use milena_admin::BrokerCondition;
 use milena_archive::tier::RestoreHold;
 use milena_node::node::Node;
-use milena_reasons::Reason;
-use milena_reasons::condition_type::HOLD;
+use milena_reasons::{BrokerCondition, Reason, condition_type::HOLD};
 use milena_replicas::{Partition, clock};
 use milena_storage::clock::{doubted_ms, lead_ms, trusted_now_ms};
 

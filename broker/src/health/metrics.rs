@@ -2,7 +2,8 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use milena_node::{metrics::escape_label, peers::Peers};
+use milena_node::metrics::escape_label;
+use milena_peers::Peers;
 use prometheus_client::{
     metrics::{counter::Counter, family::Family, gauge::Gauge},
     registry::Registry,

@@ -4,9 +4,9 @@ use std::{sync::Arc, time::Duration};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use milena_auth::{Denied, Principal};
+use milena_console::Credentials;
 use milena_crds::listeners::{AuthenticationType, ServedListener};
 use milena_net::Peer;
-use milena_page::Credentials;
 
 use super::{
     Logins, certificate_principal,

@@ -63,8 +63,12 @@ mod tests {
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         let [own, other] =
             [&key, &KeyPair::generate().unwrap()].map(|key| params.self_signed(key).unwrap().pem());
-        let config =
-            milena_tls::config::server_config(own.as_bytes(), key.serialize_pem().as_bytes(), None).unwrap();
+        let config = milena_certificates::tls::config::server_config(
+            own.as_bytes(),
+            key.serialize_pem().as_bytes(),
+            None,
+        )
+        .unwrap();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let place = format!("https://alice:secret@localhost:{}/keys", listener.local_addr().unwrap().port());
         tokio::spawn(async move {

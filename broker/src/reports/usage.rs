@@ -2,8 +2,8 @@
 
 use std::{os::unix::fs::MetadataExt as _, sync::Arc, time::Instant};
 
+use milena_cluster_protocol::usage::{Disk, Origin, PartitionUsage, Response, heaviest, notable};
 use milena_config::ReplicaSelector;
-use milena_internal::usage::{Disk, Origin, PartitionUsage, Response, heaviest, notable};
 use milena_node::node::{Node, ZoneLayout};
 use milena_replicas::{Partition, TrafficRates};
 use milena_storage::LogDirs;

@@ -20,7 +20,8 @@ use milena_control_kubernetes::{BrokerIdentity, Kubernetes, StartError};
 use milena_crds::names;
 use milena_kubeclient::{Access, REQUEST_TIMEOUT};
 use milena_net::{Listener, with_both_families};
-use milena_node::{advertised::Advertised, auth::authorization, node::Node, peers::Identity};
+use milena_node::{advertised::Advertised, auth::authorization, node::Node};
+use milena_peers::Identity;
 use milena_storage::{LogDirs, Owner};
 use tokio::{
     task::{JoinSet, block_in_place},

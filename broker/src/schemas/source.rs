@@ -5,7 +5,8 @@ use std::{sync::Arc, time::Duration};
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use milena_control::cluster::Topic;
-use milena_node::{node::Node, peers::Peers};
+use milena_node::node::Node;
+use milena_peers::Peers;
 use milena_protocol::client::{
     EARLIEST, LATEST, fetch_request, list_offsets_request, offset_at, records_from,
 };

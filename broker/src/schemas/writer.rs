@@ -5,8 +5,9 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use milena_internal::schemas::{Request as SchemaRequest, Response as SchemaResponse};
-use milena_node::{peers::PeerRequestError, topics};
+use milena_cluster_protocol::schemas::{Request as SchemaRequest, Response as SchemaResponse};
+use milena_node::topics;
+use milena_peers::PeerRequestError;
 use milena_records::BatchBuilder;
 use milena_registry::{Error, Outcome, Progress, Record, Reply, Request, TOPIC};
 use milena_replicas::{Partition, clock::now_ms, stalls::aside};

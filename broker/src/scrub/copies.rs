@@ -8,8 +8,8 @@ use std::{
 
 use bytes::Bytes;
 use milena_archive::tier::{Located, ReadRequest, TierError};
+use milena_cluster_protocol::repair::{Request, Response};
 use milena_control::cluster::LOG_REPAIR;
-use milena_internal::repair::{Request, Response};
 use milena_node::node::Node;
 use milena_records::{Batches, crc32c};
 use milena_replicas::{Damage, Partition, RepairState};

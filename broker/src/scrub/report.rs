@@ -1,8 +1,8 @@
 //! Describes damage for conditions, `milena health` and `milena topics verify`.
 
-use milena_admin::{BrokerCondition, DamagedRange, ReplicaIntegrity};
+use milena_admin::{DamagedRange, ReplicaIntegrity};
 use milena_node::node::Node;
-use milena_reasons::condition_type::RECORDS_INTACT;
+use milena_reasons::{BrokerCondition, condition_type::RECORDS_INTACT};
 use milena_replicas::{Damage, Partition, RepairState};
 
 /// Maximum number of damaged ranges that one condition names.

@@ -8,12 +8,12 @@ use kube::{
     ResourceExt as _,
     api::{Patch, PatchParams, PostParams},
 };
-use milena_crds::{KafkaCluster, KafkaPartitions, KafkaPartitionsSpec, KafkaTopic, names};
-use milena_internal::{
+use milena_cluster_protocol::{
     Endpoint, Introduction, KeyPair, Member, Tls, introduce,
     introduction::members::{CONDITION, Members, annotation_of, object_name},
     operator_annotation,
 };
+use milena_crds::{KafkaCluster, KafkaPartitions, KafkaPartitionsSpec, KafkaTopic, names};
 use serde_json::json;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;

@@ -11,10 +11,10 @@ use kube::{
     ResourceExt as _,
     api::{DeleteParams, ListParams, Patch, PatchParams},
 };
-use milena_crds::{KafkaCluster, KafkaPartitions, KafkaTopic, names};
-use milena_internal::{
+use milena_cluster_protocol::{
     Introduction, KeyPair, MAX_FRAME, Member, Tls, disk_topics, introduce, operator_annotation, read_frame,
 };
+use milena_crds::{KafkaCluster, KafkaPartitions, KafkaTopic, names};
 use milena_test_support::wire::{Client, Process, free_ports};
 use serde_json::json;
 use tokio::{io::AsyncWriteExt as _, net::TcpStream};

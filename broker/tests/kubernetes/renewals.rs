@@ -9,10 +9,10 @@ use kube::{
     ResourceExt as _,
     api::{Patch, PatchParams, PostParams},
 };
+use milena_cluster_protocol::introduction::members;
 use milena_control::ControlPlane as _;
 use milena_control_kubernetes::{BrokerIdentity, Kubernetes};
 use milena_crds::{KafkaCluster, KafkaPartitions, KafkaPartitionsSpec, names};
-use milena_internal::introduction::members;
 use milena_storage::{LogDirs, Owner};
 use milena_test_support::control_plane;
 use serde_json::json;

@@ -13,8 +13,8 @@ use kube::{
     ResourceExt as _,
     api::{Patch, PatchParams, PostParams},
 };
+use milena_cluster_protocol::schemas::{Request, Response};
 use milena_crds::{KafkaCluster, KafkaTopic, listeners::LISTENERS_KEY, names};
-use milena_internal::schemas::{Request, Response};
 use milena_test_support::{control_plane, wire::free_ports};
 use serde_json::{Value, from_value, json};
 

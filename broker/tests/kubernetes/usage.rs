@@ -5,8 +5,8 @@ use kafka_protocol::messages::{
     fetch_request::{FetchPartition, FetchTopic},
 };
 use kube::ResourceExt as _;
+use milena_cluster_protocol::usage::{Request, Response};
 use milena_crds::{KafkaTopic, names};
-use milena_internal::usage::{Request, Response};
 use milena_test_support::wire::{Client, batch, free_ports, produce};
 
 use crate::scene::{Scene, wait_for};

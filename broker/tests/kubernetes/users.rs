@@ -13,7 +13,6 @@ use milena_auth::{
     Principal,
     acl::{AclOperation, AclPatternType, AclPermission, AclResourceType, Binding, Verdict},
 };
-use milena_broker::auth::{Requester, authorization, authorization::Authorizer};
 use milena_control::{
     ControlPlane as _,
     cluster::{ClusterImage, Users},
@@ -24,6 +23,10 @@ use milena_control::{
 use milena_control_kubernetes::Kubernetes;
 use milena_crds::{KafkaCluster, KafkaUser, credentials::ScramCredential, names, user::Authorization};
 use milena_net::Peer;
+use milena_node::auth::{
+    Requester,
+    authorization::{self, Authorizer},
+};
 use milena_test_support::control_plane;
 use serde_json::json;
 

@@ -6,8 +6,8 @@ use kube::{
     ResourceExt as _,
     api::{Patch, PatchParams, PostParams},
 };
+use milena_cluster_protocol::usage::{Request, Response};
 use milena_crds::{KafkaCluster, KafkaPartitions, KafkaPartitionsSpec, names};
-use milena_internal::usage::{Request, Response};
 use milena_test_support::wire::{Client, batch, produce};
 use serde_json::json;
 use uuid::Uuid;

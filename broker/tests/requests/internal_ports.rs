@@ -15,8 +15,10 @@ use kafka_protocol::{
         write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic},
     },
 };
+use milena_cluster_protocol::{
+    Introduction, KeyPair, Member, Tls, disk_topics, introduce, known_states, log_ends,
+};
 use milena_crds::partition::PartitionKey;
-use milena_internal::{Introduction, KeyPair, Member, Tls, disk_topics, introduce, known_states, log_ends};
 use milena_test_support::{
     skip::skip_without,
     wire::{

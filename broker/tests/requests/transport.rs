@@ -8,7 +8,7 @@ use kafka_protocol::{
     ResponseError,
     messages::{delete_records_request::*, list_offsets_request::*, offset_for_leader_epoch_request::*, *},
 };
-use milena_node::peers::transport::wire::Request;
+use milena_peers::transport::wire::Request;
 use milena_records::BatchBuilder;
 use milena_test_support::{
     skip::skip_without_loopback_range,

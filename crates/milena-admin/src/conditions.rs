@@ -1,12 +1,11 @@
 //! Problems that brokers report about themselves, and that partition metadata does not show.
 
-use std::{fmt, time::Duration};
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::join_all;
 use kafka_protocol::messages::{DescribeClusterRequest, DescribeClusterResponse};
-use milena_reasons::condition_type;
-use serde::{Deserialize, Serialize};
+use milena_reasons::BrokerCondition;
 use tokio::time::timeout;
 
 use crate::{Cluster, Error};
@@ -16,40 +15,6 @@ use crate::{Cluster, Error};
 pub const CONDITIONS_TAG: i32 = 0x4d01;
 /// Time to wait for each broker, so that an unreachable broker does not hold up the report.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(5);
-
-/// A problem that one broker reports about itself, in the form of a Kubernetes status condition whose status
-/// is `False`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct BrokerCondition {
-    /// The broker's id.
-    pub broker: i32,
-    /// The condition's type, such as `ObjectStorage`.
-    #[serde(rename = "type")]
-    pub kind: String,
-    /// The cause, in one CamelCase word.
-    pub reason: String,
-    /// The details and the remedy.
-    pub message: String,
-}
-
-impl BrokerCondition {
-    /// Type of the condition of a broker that cannot use the Kubernetes API server.
-    pub const CONTROL_PLANE: &str = condition_type::CONTROL_PLANE;
-    /// Type of the conditions of a leader that cannot acknowledge writes.
-    pub const WRITES: &str = condition_type::WRITES;
-
-    /// Encodes conditions as the value of [`CONDITIONS_TAG`].
-    #[must_use]
-    pub fn encode(conditions: &[BrokerCondition]) -> Bytes {
-        serde_json::to_vec(conditions).unwrap_or_default().into()
-    }
-}
-
-impl fmt::Display for BrokerCondition {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "broker {}: {} ({}): {}", self.broker, self.kind, self.reason, self.message)
-    }
-}
 
 impl Cluster {
     /// Returns the conditions that these brokers report. A broker reports none if it does not respond or does

@@ -8,12 +8,14 @@ use bytes::Bytes;
 use futures::future::join_all;
 use kafka_protocol::messages::ListPartitionReassignmentsRequest;
 use milena_protocol::client::{EARLIEST, list_offsets_request, offset_at};
-use milena_reasons::Reason;
-use milena_reasons::condition_type::{ACCEPTED, CONNECTION};
+use milena_reasons::{
+    BrokerCondition, Reason,
+    condition_type::{ACCEPTED, CONNECTION},
+};
 use serde::Serialize;
 use tokio::time::timeout;
 
-use crate::{BrokerCondition, Cluster, Error, Partition, Resource, Result, Topic, conditions::TIMEOUT};
+use crate::{Cluster, Error, Partition, Resource, Result, Topic, conditions::TIMEOUT};
 
 pub use groups::{UnhealthyGroup, group_unhealthy};
 

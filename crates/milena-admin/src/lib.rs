@@ -63,7 +63,7 @@ pub use acls::{Acl, AclFilter, Operation, Pattern, ResourceKind};
 pub use brokers::{Broker, Overview};
 pub use clients::ConnectedClient;
 pub use cluster::{Cluster, Topics};
-pub use conditions::{BrokerCondition, CONDITIONS_TAG};
+pub use conditions::CONDITIONS_TAG;
 pub use config::{Config, Issuer, Properties, Sasl, Tls, jaas_options};
 pub use connection::{Connection, Pending};
 pub use dial::{Dial, Endpoint, Stream, Tcp, host_and_port};

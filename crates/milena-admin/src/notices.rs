@@ -4,11 +4,11 @@
 use bytes::Bytes;
 use futures::future::join_all;
 use kafka_protocol::messages::DescribeClusterRequest;
-use milena_reasons::{Reason, condition_type::ELECTION};
+use milena_reasons::{BrokerCondition, Reason, condition_type::ELECTION};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use tokio::time::timeout;
 
-use crate::{BrokerCondition, Cluster, conditions::TIMEOUT};
+use crate::{Cluster, conditions::TIMEOUT};
 
 /// Tagged field of DescribeCluster for a broker's holds, in the format of [`CONDITIONS_TAG`](crate::CONDITIONS_TAG).
 /// They have their own field because a hold does not make a cluster unhealthy.
@@ -36,12 +36,6 @@ impl ElectionNotice {
         let condition =
             BrokerCondition { broker, kind: ELECTION.to_owned(), reason: reason.to_string(), message };
         ElectionNotice { topic: topic.to_owned(), partition, condition }
-    }
-
-    /// Encodes notices as the value of [`ELECTIONS_TAG`].
-    #[must_use]
-    pub fn encode(notices: &[ElectionNotice]) -> Bytes {
-        serde_json::to_vec(notices).unwrap_or_default().into()
     }
 }
 

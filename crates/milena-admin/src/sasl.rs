@@ -19,7 +19,7 @@ pub use scram::salted;
 /// Reads a file that contains an OAuth token.
 pub(crate) fn read_token(path: &str) -> Result<String, String> {
     let bytes = fs::read(path).map_err(|error| format!("the token in {path} cannot be read: {error}"))?;
-    Ok(milena_properties::decode(&bytes))
+    Ok(milena_text::properties::decode(&bytes))
 }
 
 /// The state of one SASL exchange.

@@ -11,21 +11,19 @@ use bytes::Bytes;
 use milena_archive::catalog::{
     Catalog, CatalogTopic, Cluster, ClusterMetadata, GroupOffsets, LostRecords, RestorePoints,
 };
+use milena_cluster_protocol::{
+    packs,
+    restore_points::{Request, Response},
+};
 use milena_config::BrokerConfig;
 use milena_control::cluster::{ClusterImage, OBJECT_STORAGE, Topic, User};
+use milena_coordinators_io::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use milena_crds::{
     KafkaUserSpec,
     partition::PartitionKey,
     settings::{effective, topic_setting},
 };
-use milena_internal::{
-    packs,
-    restore_points::{Request, Response},
-};
-use milena_node::{
-    coordinators::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC},
-    node::Node,
-};
+use milena_node::node::Node;
 use milena_storage::clock::expiry_now_ms;
 use tokio::time::{Instant, sleep};
 use tracing::{debug, warn};

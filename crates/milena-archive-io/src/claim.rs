@@ -14,11 +14,9 @@ use milena_archive::{
     catalog::{Catalog, Claim, Filter, RestorePlan, find_restore_point},
 };
 use milena_control::{Lineage, cluster::Topic, private_file};
+use milena_coordinators_io::OFFSETS_TOPIC;
 use milena_crds::partition::Member;
-use milena_node::{
-    coordinators::OFFSETS_TOPIC,
-    node::{Node, generation},
-};
+use milena_node::node::{Node, generation};
 use milena_storage::StateFile;
 use tokio::{
     sync::watch,

@@ -2,15 +2,11 @@
 
 use std::{sync::atomic::Ordering, time::Duration};
 
-use milena_admin::{
-    BrokerCondition,
-    units::{bytes, duration},
-};
+use milena_admin::units::{bytes, duration};
 use milena_archive::bucket::BucketError;
 use milena_config::compacted_deletion_refusal;
 use milena_node::node::Node;
-use milena_reasons::condition_type::OBJECT_STORAGE;
-use milena_reasons::{Reason, bucket_report};
+use milena_reasons::{BrokerCondition, Reason, bucket_report, condition_type::OBJECT_STORAGE};
 use milena_replicas::ReplicaScanner;
 use tokio::{
     task::block_in_place,

@@ -36,18 +36,16 @@ use std::{
 
 use backon::{ExponentialBuilder, Retryable as _};
 use futures::future::BoxFuture;
-use milena_admin::BrokerCondition;
 use milena_archive::{
     bucket::{Bucket, BucketError, Gate, Ownership, Renewal, Scheme},
     catalog::{Claim, RestorePoints, delete_copy},
     tier::{Archive, Packer},
 };
 use milena_control::cluster::ClusterImage;
-use milena_node::{
-    coordinators::Coordinators,
-    node::{Node, ObjectStorage, StorageHandle},
-    peers::Peers,
-};
+use milena_coordinators_io::Coordinators;
+use milena_node::node::{Node, ObjectStorage, StorageHandle};
+use milena_peers::Peers;
+use milena_reasons::BrokerCondition;
 use parking_lot::Mutex;
 use tokio::{
     join,

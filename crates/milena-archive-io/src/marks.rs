@@ -15,15 +15,13 @@ use milena_archive::{
     threads,
     tier::{Bounds, Mark, Scope, freeze_ends},
 };
-use milena_crds::mirror::ReadyPartition;
-use milena_internal::{
+use milena_cluster_protocol::{
     packs::{self, Cause, Unsaved},
     restore_points::{LedPartition, Request, Response},
 };
-use milena_node::{
-    coordinators::{Coordinators, OFFSETS_TOPIC},
-    node::Node,
-};
+use milena_coordinators_io::{Coordinators, OFFSETS_TOPIC};
+use milena_crds::mirror::ReadyPartition;
+use milena_node::node::Node;
 use milena_replicas::{HistorySource, Partition, Reach, View};
 use tokio::{
     sync::oneshot,

@@ -20,7 +20,7 @@ use milena_coordinators::groups::{
     offsets::{CommitPartition, CommitRequest, CommitTopic},
     partition_for,
 };
-use milena_node::coordinators::{OFFSETS_TOPIC, coordinator_of};
+use milena_coordinators_io::{OFFSETS_TOPIC, coordinator_of};
 
 use crate::Services;
 

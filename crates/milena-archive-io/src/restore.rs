@@ -21,8 +21,9 @@ use milena_archive::{
     manifest::Manifest,
 };
 use milena_control::{ConfigChanges, NewTopic, Refusal};
+use milena_coordinators_io::OFFSETS_TOPIC;
 use milena_crds::{moves::Moves, settings::Config};
-use milena_node::{coordinators::OFFSETS_TOPIC, node::Node, topics};
+use milena_node::{node::Node, topics};
 use milena_reasons::Reason;
 use milena_replicas::View;
 use tokio::time::{Instant, sleep};

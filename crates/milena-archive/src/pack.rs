@@ -13,7 +13,7 @@
 use std::{collections::BTreeMap, ops::Range};
 
 use bytes::{Buf, BufMut, TryGetError};
-use milena_internal::packs::{Chain, ChainId};
+use milena_cluster_protocol::packs::{Chain, ChainId};
 use milena_records::crc32c;
 use uuid::Uuid;
 

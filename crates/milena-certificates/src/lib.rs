@@ -4,6 +4,7 @@
 //! - [`validate_server_certificate`] checks user-provided certificates before brokers serve them.
 //! - [`ServerVerifier`] and [`ClientVerifier`] verify TLS peers. They also accept certificates that are
 //!   common with Kafka but that webpki rejects.
+//! - [`tls`] has a TLS session as bytes in and bytes out.
 //!
 //! The crate does no I/O apart from generating random numbers. Callers pass the time in seconds since the
 //! Unix epoch, and all text is PEM.
@@ -17,6 +18,7 @@ mod pem_text;
 mod provider;
 mod rejection;
 mod servers;
+pub mod tls;
 mod trust;
 mod validation;
 mod version1;

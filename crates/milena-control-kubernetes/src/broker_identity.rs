@@ -116,7 +116,7 @@ impl BrokerIdentity {
             (names::LOG_GENERATION, Some(generation.to_string())),
             (names::BROKER_VERSION, Some(env!("CARGO_PKG_VERSION").to_owned())),
             (names::FEATURES, Some(Features::own().to_string())),
-            (names::INTERNAL_VERSION, Some(milena_internal::VERSION.to_string())),
+            (names::INTERNAL_VERSION, Some(milena_cluster_protocol::VERSION.to_string())),
             (names::DRAINING, (report.phase != Phase::Serving).then(|| "true".to_owned())),
             (names::OFFLINE_PARTITIONS, named(&report.offline)),
             (names::OLDER_STATES, named(&report.older)),

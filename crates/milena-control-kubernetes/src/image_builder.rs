@@ -10,6 +10,7 @@ use std::{
 
 use k8s_openapi::api::{coordination::v1::Lease, core::v1::Secret};
 use kube::ResourceExt as _;
+use milena_cluster_protocol::{Endpoint, introduction::members, read_operator};
 use milena_control::{
     Lineage,
     assembler::Assembler,
@@ -29,7 +30,6 @@ use milena_crds::{
     rollback::{self, RollbackReport},
     topic::requests::HasCompletedRequests as _,
 };
-use milena_internal::{Endpoint, introduction::members, read_operator};
 use parking_lot::RwLock;
 use tokio::sync::watch;
 use tracing::warn;

@@ -15,12 +15,12 @@ use kube::{
     Api, Client, ResourceExt as _,
     api::{Patch, PatchParams},
 };
+use milena_cluster_protocol::introduction::members;
 use milena_control::{IsrChange, OutcomeCallback};
 use milena_crds::{
     KafkaPartitions,
     partition::{PartitionKey, RemoteChange},
 };
-use milena_internal::introduction::members;
 use milena_kubeclient::{REQUEST_TIMEOUT, WriteTimeout};
 use milena_replication::Outcome;
 use parking_lot::RwLock;

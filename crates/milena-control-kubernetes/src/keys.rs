@@ -6,7 +6,7 @@
 
 use std::fs;
 
-use milena_internal::{KeyPair, keys::NoKeyPair};
+use milena_cluster_protocol::{KeyPair, keys::NoKeyPair};
 use milena_storage::{LogDirs, StateFile};
 use tracing::warn;
 

@@ -54,6 +54,7 @@ use futures::{FutureExt as _, future::BoxFuture};
 use k8s_openapi::jiff::Timestamp;
 use kafka_protocol::ResponseError;
 use kube::Client;
+use milena_cluster_protocol::{Endpoint, KeyPair, keys::NoKeyPair};
 use milena_control::{
     ConfigChanges, ControlPlane, IsrChange, Lineage, Mirrored, NewTopic, OutcomeCallback, Refusal, Scope,
     cluster::{ClusterImage, Entity, Topic},
@@ -69,7 +70,6 @@ use milena_crds::{
     partition::{Generation, Offline, PartitionKey, PartitionState, RemoteChange},
     rollback::{RollbackCondition, RollbackReport},
 };
-use milena_internal::{Endpoint, KeyPair, keys::NoKeyPair};
 use milena_kubeclient::{Access, LONGEST_WRITE};
 use milena_storage::LogDirs;
 use parking_lot::{Mutex, RwLock};

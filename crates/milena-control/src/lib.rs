@@ -2,7 +2,7 @@
 //! it.
 //!
 //! - [`ControlPlane`] is the interface. In Kubernetes (`milena-control-kubernetes`), objects are in the API
-//!   server and the operator decides. In standalone mode ([`embedded::Embedded`]), they are files and this
+//!   server and the operator decides. In standalone mode (`milena-standalone`), they are files and this
 //!   process decides.
 //! - [`cluster::ClusterImage`] is an immutable snapshot of the metadata, which [`assembler::Assembler`]
 //!   builds from the objects.
@@ -45,7 +45,6 @@ pub use mirrored::{Mirrored, Origin};
 pub mod assembler;
 mod case_collision;
 pub mod cluster;
-pub mod embedded;
 mod lineage;
 pub mod listeners;
 pub mod mirrored;

@@ -37,8 +37,12 @@ pub fn check(served: &ServedListeners) -> Result<(), String> {
         }
         if let Some(tls) = &listener.tls {
             let clients = tls.client_authorities.as_deref().map(str::as_bytes);
-            milena_tls::config::server_config(tls.certificate.as_bytes(), tls.key.as_bytes(), clients)
-                .map_err(|error| format!("listener {}: {error}", listener.name))?;
+            milena_certificates::tls::config::server_config(
+                tls.certificate.as_bytes(),
+                tls.key.as_bytes(),
+                clients,
+            )
+            .map_err(|error| format!("listener {}: {error}", listener.name))?;
         }
         if let Some(way) = &listener.authentication {
             milena_auth::listener::check(way, listener.tls.is_some())

@@ -2,8 +2,6 @@
 
 use std::{fs, io, path::Path};
 
-use milena_storage::StateFile;
-
 /// Reads a file, or returns `None` if it does not exist.
 ///
 /// # Errors

@@ -6,10 +6,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use k8s_openapi::jiff::Timestamp;
+use milena_cluster_protocol::disk_topics::DiskTopic;
 use milena_crds::KafkaTopic;
 use milena_crds::names;
 use milena_crds::partition::{Generation, PartitionKey};
-use milena_internal::disk_topics::DiskTopic;
 use milena_reasons::Reason;
 use uuid::Uuid;
 

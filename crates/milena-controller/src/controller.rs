@@ -7,6 +7,7 @@ use std::hash::Hash;
 use std::sync::Arc;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use milena_cluster_protocol::usage::Response;
 use milena_crds::accepted::{Accepted, TopicSettings};
 use milena_crds::elections::ElectionRequest;
 use milena_crds::mirror::MirrorRecords;
@@ -15,7 +16,6 @@ use milena_crds::rollback::RollbackReport;
 use milena_crds::settings::{effective, topic_setting};
 use milena_crds::topic::KafkaTopicStatus;
 use milena_crds::{KafkaPartitionsSpec, KafkaTopic};
-use milena_internal::usage::Response;
 use uuid::Uuid;
 
 use crate::adoption::DiskTopics;

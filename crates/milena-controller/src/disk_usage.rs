@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
+use milena_cluster_protocol::usage::{Disk, Response};
 use milena_crds::partition::PartitionKey;
-use milena_internal::usage::{Disk, Response};
 
 use crate::broker::{Brokers, Liveness};
 use crate::chunks::Chunks;

@@ -15,10 +15,10 @@ mod samples;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
+use milena_cluster_protocol::usage::{Origin, Response};
 use milena_crds::balance::Balance;
 use milena_crds::names;
 use milena_crds::partition::PartitionKey;
-use milena_internal::usage::{Origin, Response};
 
 use crate::broker::Liveness;
 use crate::chunks::Chunks;

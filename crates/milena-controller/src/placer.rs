@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use k8s_openapi::jiff::Timestamp;
+use milena_cluster_protocol::usage::Response;
 use milena_crds::names;
 use milena_crds::partition::PartitionKey;
-use milena_internal::usage::Response;
 
 use crate::chunks::Chunks;
 use crate::cluster_view::ClusterView;

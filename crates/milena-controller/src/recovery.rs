@@ -9,8 +9,8 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
+use milena_cluster_protocol::log_ends::{Deletion, Deletions, Histories, History};
 use milena_crds::partition::{Generation, Member, PartitionKey, PartitionState, Report};
-use milena_internal::log_ends::{Deletion, Deletions, Histories, History};
 
 use crate::broker::{Broker, Brokers, Liveness};
 use crate::controller::{Controller, Inputs, Planner};

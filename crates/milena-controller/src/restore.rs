@@ -11,11 +11,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use milena_cluster_protocol::known_states::PartitionRequest;
 use milena_crds::KafkaPartitionsSpec;
 use milena_crds::elections::ElectionType;
 use milena_crds::partition::{Generation, MAX_REPLICAS, PartitionKey, PartitionState, RememberedState};
 use milena_crds::restore::COPIED;
-use milena_internal::known_states::PartitionRequest;
 use milena_reasons::Reason;
 use uuid::Uuid;
 

@@ -8,9 +8,9 @@ mod tests;
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
+use milena_cluster_protocol::schemas::{Request, Response};
 use milena_crds::KafkaSchema;
 use milena_crds::schema::{Compatibility, SchemaReference};
-use milena_internal::schemas::{Request, Response};
 use milena_reasons::Reason;
 use serde_json::{Value, json};
 

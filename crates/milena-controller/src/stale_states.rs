@@ -5,9 +5,9 @@
 
 use std::collections::BTreeMap;
 
+use milena_cluster_protocol::known_states::PartitionRequest;
 use milena_crds::KafkaPartitionsSpec;
 use milena_crds::partition::{Offline, PartitionKey, PartitionState, RememberedState};
-use milena_internal::known_states::PartitionRequest;
 
 use crate::broker::{Broker, Liveness};
 use crate::controller::{Controller, Inputs, Planner};

@@ -151,7 +151,7 @@ fn prepare_credentials(user: &mut AuthInfo) -> Result<(), Error> {
     // directly. The file is then read again only when the API server rejects the token.
     if let Some(path) = &user.token_file {
         let bytes = fs::read(path).map_err(|error| Error::File { path: path.into(), error })?;
-        let token = milena_properties::decode(&bytes);
+        let token = milena_text::properties::decode(&bytes);
         user.token = (token.trim().as_bytes() != bytes).then(|| token.into());
     }
     if let Some(token) = &mut user.token {

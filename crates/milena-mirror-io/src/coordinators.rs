@@ -41,9 +41,10 @@ use std::{
 use kafka_protocol::{ResponseError, protocol::StrBytes};
 use milena_control::cluster::ClusterImage;
 use milena_coordinators::{groups, transactions::Error as TransactionError};
+use milena_coordinators_io::Coordinators;
 use milena_crds::mirror::{MirrorPlan, Phase};
 use milena_mirror::coordinators::Stage;
-use milena_node::{coordinators::Coordinators, node::Node};
+use milena_node::node::Node;
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 

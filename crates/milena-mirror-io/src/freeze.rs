@@ -23,7 +23,8 @@ use futures::{
 };
 use kafka_protocol::messages::MetadataResponse;
 use milena_crds::names::is_internal;
-use milena_node::{node::Node, peers::Peers};
+use milena_node::node::Node;
+use milena_peers::Peers;
 use milena_replicas::clock::now_ms;
 use milena_replication::Successor;
 use tokio::time::sleep;

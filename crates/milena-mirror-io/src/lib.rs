@@ -28,8 +28,9 @@ mod write_back;
 use std::{collections::BTreeMap, sync::Arc};
 
 use arc_swap::ArcSwap;
+use milena_coordinators_io::Coordinators;
 use milena_crds::mirror::{MirrorPlans, MirrorReport};
-use milena_node::{coordinators::Coordinators, node::Node};
+use milena_node::node::Node;
 use tokio::{sync::watch, task::JoinSet};
 
 pub use mirror::Mirror;

@@ -15,7 +15,7 @@ use std::{sync::Arc, time::Duration};
 use milena_admin::Error;
 use milena_crds::mirror::{MirrorFindings, MirrorPlan, Phase};
 use milena_mirror::topics::{blocking_trouble, limit_per_reason};
-use milena_node::peers::Peers;
+use milena_peers::Peers;
 use milena_reasons::Reason;
 use tokio::{task::JoinSet, time::sleep};
 

@@ -18,17 +18,17 @@ use arc_swap::ArcSwap;
 use bytes::BytesMut;
 use futures::FutureExt as _;
 use milena_auth::Principal;
-use milena_config::BrokerConfig;
-use milena_crds::listeners::ServedListener;
-use milena_internal::Member;
-use milena_protocol::ResponseFrame;
-use milena_tls::{
+use milena_certificates::tls::{
     Session,
     rustls::{
         ClientConfig, ServerConfig,
         pki_types::{CertificateDer, ServerName},
     },
 };
+use milena_cluster_protocol::Member;
+use milena_config::BrokerConfig;
+use milena_crds::listeners::ServedListener;
+use milena_protocol::ResponseFrame;
 use parking_lot::Mutex;
 use rustix::io::ioctl_fionread;
 use tokio::{

@@ -5,7 +5,7 @@
 
 use std::{collections::HashMap, io, net::IpAddr, sync::Arc, time::Duration};
 
-use milena_tls::{RECORD, Session, rustls::ServerConfig};
+use milena_certificates::tls::{RECORD, Session, rustls::ServerConfig};
 use parking_lot::Mutex;
 use tokio::{
     net::TcpStream,
@@ -129,7 +129,7 @@ mod tests {
     use std::io::IoSlice;
 
     use futures::FutureExt as _;
-    use milena_tls::config::{client_config, server_config};
+    use milena_certificates::tls::config::{client_config, server_config};
 
     use super::*;
     use crate::testing::{TEST_TIMEOUT, pair};

@@ -3,8 +3,8 @@
 use std::{collections::BTreeMap, io, net::SocketAddr, sync::Arc};
 
 use arc_swap::ArcSwap;
+use milena_certificates::tls::{config::server_config, rustls::ServerConfig};
 use milena_crds::listeners::{HostPort, ServedListener};
-use milena_tls::{config::server_config, rustls::ServerConfig};
 use tokio::sync::watch;
 
 use super::{Connection, handshakes::Handshakes};

@@ -3,10 +3,10 @@
 
 use std::{io, os::unix::fs::FileExt as _};
 
+use milena_certificates::tls::Buffer;
 use milena_isolation::{aside, watched};
 use milena_protocol::{FileRange, FramePiece, ResponseFrame};
 use milena_system::{is_in_memory, send_slices};
-use milena_tls::Buffer;
 use tokio::{io::Interest, net::TcpStream};
 
 /// Maximum number of slices per vectored write.

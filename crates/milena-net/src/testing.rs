@@ -28,9 +28,12 @@ pub async fn encrypted_pair() -> (Connection, Connection) {
     let rcgen::CertifiedKey { cert, signing_key } =
         rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
     let (cert, key) = (cert.pem(), signing_key.serialize_pem());
-    let server = milena_tls::config::server_config(cert.as_bytes(), key.as_bytes(), None).unwrap();
-    let client = milena_tls::config::client_config(cert.as_bytes()).unwrap();
-    let (time_limit, name) =
-        (TEST_TIMEOUT, milena_tls::rustls::pki_types::ServerName::try_from("localhost").unwrap());
+    let server =
+        milena_certificates::tls::config::server_config(cert.as_bytes(), key.as_bytes(), None).unwrap();
+    let client = milena_certificates::tls::config::client_config(cert.as_bytes()).unwrap();
+    let (time_limit, name) = (
+        TEST_TIMEOUT,
+        milena_certificates::tls::rustls::pki_types::ServerName::try_from("localhost").unwrap(),
+    );
     tokio::try_join!(one.connect_tls(client, name, time_limit), other.accept_tls(server, time_limit)).unwrap()
 }

@@ -6,11 +6,11 @@
 use std::{cell::RefCell, io, mem::take};
 
 use bytes::{Buf as _, BytesMut};
-use milena_protocol::ResponseFrame;
-use milena_tls::{
+use milena_certificates::tls::{
     Buffer, HEADER, OVERHEAD, RECORD, Session, State, record_length,
     rustls::{self, AlertDescription, CertificateError, pki_types::CertificateDer},
 };
+use milena_protocol::ResponseFrame;
 use parking_lot::Mutex;
 use tokio::net::TcpStream;
 

@@ -118,7 +118,7 @@ pub fn respect_limit(given: Option<usize>, brokers: u16) {
     milena_records::limit_batch_memory(batch_memory(limit.max(SMALLEST_LIMIT)));
     let process = PROCESS_BUDGETS.get_or_init(|| Budgets::within(limit));
     milena_schemas::limit_memory(process.share(ONE_REQUEST));
-    milena_yaml::limit_memory(process.share(ONE_DOCUMENT));
+    milena_text::yaml::limit_memory(process.share(ONE_DOCUMENT));
     BROKER_BUDGETS.get_or_init(|| Budgets::within(limit / usize::from(brokers.max(1))));
 }
 
@@ -223,18 +223,18 @@ impl Budgets {
     }
 
     /// Returns how many replication frames of `frame_bytes` from one leader a follower may hold at a time.
-    pub(crate) fn replication_frames(self, frame_bytes: usize) -> usize {
+    pub fn replication_frames(self, frame_bytes: usize) -> usize {
         self.share(ONE_RESPONSE) / frame_bytes.max(1)
     }
 
     /// Returns the size limit of a replication frame, in bytes. A follower may hold a frame from each of the other
     /// `brokers`, and is assumed to have as much memory as its leader. A frame has at least one batch.
-    pub(crate) fn replication_frame_bytes(self, brokers: usize) -> usize {
+    pub fn replication_frame_bytes(self, brokers: usize) -> usize {
         self.share(REPLICATION_FRAMES) / brokers.saturating_sub(1).max(1)
     }
 
     /// Returns the budget for cached transport objects and their spare buffers, in bytes.
-    pub(crate) fn transport_cache_bytes(self) -> usize {
+    pub fn transport_cache_bytes(self) -> usize {
         self.share(TRANSPORT_CACHE).min(MAX_TRANSPORT_CACHE_BYTES)
     }
 

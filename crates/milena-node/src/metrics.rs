@@ -29,7 +29,7 @@ use crate::audit::AuditLog;
 pub use accounts::{Accounts, Crossing, Direction, OTHERS};
 pub use memory::MemoryMetrics;
 pub use mirrors::MirrorMetrics;
-pub(crate) use replication::PathCounters;
+pub use replication::PathCounters;
 pub use replication::{ReplicationMetrics, ReplicationPath};
 pub use requests::{RequestMetrics, RequestStage, RequestTimer};
 pub(crate) use throttled_clients::ThrottledClients;
@@ -94,7 +94,7 @@ pub struct Metrics {
     /// ISR shrinks.
     pub isr_shrinks: Counter,
     /// ISR shrinks that removed a follower that was still connected.
-    pub(crate) isr_lag_shrinks: Counter,
+    pub isr_lag_shrinks: Counter,
     /// ISR expansions. Also counts when an existing member's ISR entry is renewed after that broker may have
     /// lost records.
     pub isr_expands: Counter,

@@ -46,7 +46,8 @@ impl Default for Throttle {
 }
 
 impl Throttle {
-    pub(crate) fn rate(&self) -> i64 {
+    /// Returns the rate in bytes per second.
+    pub fn rate(&self) -> i64 {
         self.rate.load(Ordering::Relaxed)
     }
 
@@ -77,7 +78,7 @@ impl Throttle {
     }
 
     /// Like [`Throttle::took`], but the transfer may be late by `CATCH_UP_TIME`.
-    pub(crate) fn took_with_catch_up(&self, bytes: usize) {
+    pub fn took_with_catch_up(&self, bytes: usize) {
         let now = Instant::now();
         self.took_at(bytes, now.checked_sub(CATCH_UP_TIME).unwrap_or(now));
     }

@@ -1,10 +1,10 @@
 //! The state of replication through object storage that request handlers share with the tasks of
-//! [`crate::peers::transport`]. Nothing here does I/O.
+//! `milena_peers::transport`. Nothing here does I/O.
 
 mod backlog;
-pub(crate) mod budget;
-pub(crate) mod cache;
-pub(crate) mod ingress;
+pub mod budget;
+pub mod cache;
+pub mod ingress;
 mod true_leaders;
 
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -29,18 +29,22 @@ pub struct TransportState {
     /// The clients that receive the true leaders.
     pub true_leader_clients: TrueLeaderClients,
     is_supported: AtomicBool,
-    pub(crate) unsupported_warnings: LogLimiter,
-    pub(crate) queue: Queue,
-    pub(crate) cache: Cache,
+    /// The rate limit for warnings that the transport cannot be used.
+    pub unsupported_warnings: LogLimiter,
+    /// The requests that wait to be forwarded to their leaders.
+    pub queue: Queue,
+    /// Recently used transport objects.
+    pub cache: Cache,
     /// The last failure, while the bucket is avoided.
-    pub(crate) failure: watch::Sender<Option<String>>,
+    pub failure: watch::Sender<Option<String>>,
     /// Whether the broker is shutting down, and therefore forwards requests without delay.
-    pub(crate) is_stopping: watch::Sender<bool>,
+    pub is_stopping: watch::Sender<bool>,
     is_handing_over: AtomicBool,
 }
 
 impl TransportState {
-    pub(crate) fn new(budgets: Budgets) -> TransportState {
+    /// Creates an empty state with these memory budgets.
+    pub fn new(budgets: Budgets) -> TransportState {
         TransportState {
             true_leader_clients: TrueLeaderClients::default(),
             is_supported: AtomicBool::new(false),
@@ -58,7 +62,8 @@ impl TransportState {
         self.is_supported.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn update_support(&self, image: &ClusterImage) {
+    /// Records whether every live broker supports the transport.
+    pub fn update_support(&self, image: &ClusterImage) {
         self.is_supported.store(image.features().level(OBJECT_STORAGE) >= FEATURE_LEVEL, Ordering::Relaxed);
     }
 

@@ -4,12 +4,14 @@
 
 #[macro_use]
 mod macros;
+mod broker_condition;
 pub mod bucket_report;
 pub mod condition_type;
 mod table;
 
 use std::{cmp::Ordering, fmt, iter};
 
+pub use broker_condition::BrokerCondition;
 pub use table::Reason;
 
 /// Names and their meaning.

@@ -5,9 +5,9 @@ use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt as _;
 use kube::api::{Api, DeleteParams, Preconditions, PropagationPolicy};
 use kube::core::PartialObjectMeta;
+use milena_cluster_protocol::introduction::members;
 use milena_crds::KafkaPartitions;
 use milena_crds::v1alpha1::KafkaCluster;
-use milena_internal::introduction::members;
 
 use super::save::{recorded_crd_uids, secret_name, selector};
 use crate::api::with_timeout;

@@ -5,9 +5,9 @@ use std::time::Duration;
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
+use milena_cluster_protocol::{Endpoint, PublicKey, read_operator};
 use milena_controller::broker::{Broker, Liveness};
 use milena_crds::{legacy_messages, names, rollback::RollbackReport};
-use milena_internal::{Endpoint, PublicKey, read_operator};
 
 /// Duration of a Lease that does not specify a duration.
 const DEFAULT_DURATION: Duration = Duration::from_secs(3);

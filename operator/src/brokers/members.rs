@@ -4,9 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
 use kube::ResourceExt as _;
+use milena_cluster_protocol::{
+    Endpoint, PublicKey,
+    introduction::members::{Members, Registration},
+};
 use milena_crds::{KafkaPartitions, names};
-use milena_internal::introduction::members::{Members, Registration};
-use milena_internal::{Endpoint, PublicKey};
 
 use super::Brokers;
 use super::lease::{ParsedLease, PublishedState};

@@ -7,9 +7,9 @@ use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
+use milena_cluster_protocol::operator_annotation;
 use milena_controller::Liveness;
 use milena_crds::KafkaPartitions;
-use milena_internal::operator_annotation;
 use serde_json::json;
 
 use super::{Brokers, MembershipChanges, MissingOperatorKey, UnverifiedBroker};

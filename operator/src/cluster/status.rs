@@ -5,12 +5,12 @@ use k8s_openapi::jiff::Timestamp;
 use kube::api::{Api, Patch, PatchParams};
 use kube::runtime::events::EventType;
 use kube::{Resource as _, ResourceExt as _};
+use milena_cluster_protocol::introduction::members;
 use milena_crds::cluster::ListenerStatus;
 use milena_crds::names;
 use milena_crds::restore::DeclaredRestore;
 use milena_crds::topic::requests::HasCompletedRequests as _;
 use milena_crds::v1alpha1::{KafkaCluster, KafkaClusterStatus};
-use milena_internal::introduction::members;
 use milena_reasons::condition_type::{
     BALANCED, BROKERS_APART, LISTENERS, LOG_DIRECTORIES, PAUSED, READY, REBALANCED, RECORDED, RECORDS_INTACT,
     RESTORED, SPEC_APPLIED, UPGRADED, VOLUMES_RESIZED,

@@ -7,8 +7,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use milena_cluster_protocol::Endpoint;
 use milena_crds::partition::Generation;
-use milena_internal::Endpoint;
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;

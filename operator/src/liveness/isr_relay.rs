@@ -4,9 +4,12 @@
 use std::io;
 use std::time::Duration;
 
+use milena_cluster_protocol::{
+    MAX_FRAME,
+    isr_changes::{Confirmation, MAX_PER_FRAME, MAX_PROPOSALS_BYTES, Proposals, Report},
+    known_states, read_frame,
+};
 use milena_crds::partition::Generation;
-use milena_internal::isr_changes::{Confirmation, MAX_PER_FRAME, MAX_PROPOSALS_BYTES, Proposals, Report};
-use milena_internal::{MAX_FRAME, known_states, read_frame};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::sync::{mpsc, watch};
 use tokio::time::sleep;

@@ -12,10 +12,12 @@ use std::sync::Arc;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::api::{Patch, PatchParams};
 use kube::{Api, ResourceExt as _};
+use milena_cluster_protocol::{
+    Endpoint, Member,
+    introduction::members::{Registration, annotation_of, object_name},
+};
 use milena_crds::v1alpha1::KafkaCluster;
 use milena_crds::{KafkaPartitions, KafkaPartitionsSpec, names};
-use milena_internal::introduction::members::{Registration, annotation_of, object_name};
-use milena_internal::{Endpoint, Member};
 use serde_json::{Value, json};
 
 use super::{Liveness, ProbeOutcome, probe};

@@ -7,8 +7,8 @@ use futures::StreamExt as _;
 use k8s_openapi::api::coordination::v1::Lease;
 use kube::Api;
 use kube::api::{Patch, PatchParams};
+use milena_cluster_protocol::{PublicKey, operator_annotation};
 use milena_crds::names;
-use milena_internal::{PublicKey, operator_annotation};
 use serde_json::json;
 
 use super::Liveness;

@@ -11,10 +11,12 @@ use futures::stream::FuturesUnordered;
 use hyper::StatusCode;
 use kube::api::ListParams;
 use kube::{Api, ResourceExt as _};
+use milena_cluster_protocol::{
+    lag::{GroupName, MAX_RESPONSE, Position, Request, Response},
+    read_frame,
+};
 use milena_crds::namespaces::NamespaceRights;
 use milena_crds::v1alpha1::{KafkaCluster, KafkaClusterSpec};
-use milena_internal::lag::{GroupName, MAX_RESPONSE, Position, Request, Response};
-use milena_internal::read_frame;
 use tokio::io::AsyncWriteExt as _;
 use tokio::time::timeout;
 

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use hyper::StatusCode;
-use milena_internal::lag::GroupName;
+use milena_cluster_protocol::lag::GroupName;
 
 use super::{ErrorResponse, GROUP, VERSION};
 

@@ -5,10 +5,10 @@
 
 use std::collections::BTreeMap;
 
+use milena_cluster_protocol::isr_changes::Proposal;
 use milena_controller::Controller;
 use milena_crds::partition::PartitionState;
 use milena_crds::partitions::{KafkaPartitionsSpec, MAX_PARTITIONS_PER_OBJECT};
-use milena_internal::isr_changes::Proposal;
 use tokio::sync::mpsc::UnboundedSender;
 
 /// Number of unsuccessful writes after which a proposal counts as stuck.

@@ -1,9 +1,11 @@
 //! Seed inputs: files and frames as Milena writes them.
 
 use bytes::Bytes;
+use milena_cluster_protocol::{
+    Introduction, IntroductionResponse, Member,
+    log_ends::{Deletion, Request, Response},
+};
 use milena_crds::partition::{Generation, PartitionKey, Report};
-use milena_internal::log_ends::{Deletion, Request, Response};
-use milena_internal::{Introduction, IntroductionResponse, Member};
 use milena_records::{Batch, BatchBuilder, Codec, Compression, MessageFormat, RecordsError, down_convert};
 use milena_storage::{Log, LogDir, Origin, Owner, StorageError, TopicPartition};
 use uuid::Uuid;

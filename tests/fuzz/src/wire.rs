@@ -3,13 +3,13 @@
 use bytes::{Buf, Bytes, BytesMut};
 use kafka_protocol::messages::FetchResponse;
 use kafka_protocol::protocol::Decodable;
+use milena_cluster_protocol::{
+    Endpoint, Introduction, IntroductionResponse, Request, disk_topics, known_states, log_ends,
+};
 use milena_coordinators::Replay as _;
 use milena_coordinators::groups::{Config, Effects, Replay};
 use milena_crds::elections;
 use milena_crds::partition::{PartitionKey, PartitionState};
-use milena_internal::{
-    Endpoint, Introduction, IntroductionResponse, Request, disk_topics, known_states, log_ends,
-};
 use milena_protocol::{
     ApiKey, FetchResponseData, FetchedPartition, FetchedTopic, FramePiece, LeaderEndpoint, ProduceRequest,
     Records, RequestHead,
@@ -50,17 +50,17 @@ pub fn inquiry(input: &[u8]) {
     }
     let _ = Request::decode(input);
     let _ = log_ends::Response::decode(input);
-    let _ = milena_internal::isr_changes::Proposals::decode(input);
-    let _ = milena_internal::isr_changes::Report::decode(input);
-    let _ = milena_internal::packs::Request::decode(input);
-    let _ = milena_internal::packs::Response::decode(input);
-    let _ = milena_internal::restore_points::Request::decode(input);
-    let _ = milena_internal::restore_points::Response::decode(input);
-    let _ = milena_internal::repair::Request::decode(input);
-    let _ = milena_internal::repair::Response::split(input);
+    let _ = milena_cluster_protocol::isr_changes::Proposals::decode(input);
+    let _ = milena_cluster_protocol::isr_changes::Report::decode(input);
+    let _ = milena_cluster_protocol::packs::Request::decode(input);
+    let _ = milena_cluster_protocol::packs::Response::decode(input);
+    let _ = milena_cluster_protocol::restore_points::Request::decode(input);
+    let _ = milena_cluster_protocol::restore_points::Response::decode(input);
+    let _ = milena_cluster_protocol::repair::Request::decode(input);
+    let _ = milena_cluster_protocol::repair::Response::split(input);
     let _ = known_states::Response::decode(input);
     let _ = disk_topics::Response::decode(input);
-    let _ = milena_internal::usage::Response::decode(input);
+    let _ = milena_cluster_protocol::usage::Response::decode(input);
     if let Ok(requests) =
         std::str::from_utf8(input).map_err(|_| ()).and_then(|text| elections::parse(text).map_err(|_| ()))
     {

@@ -1,8 +1,8 @@
-//! Fuzz target for `milena_yaml::check`, which verifies before deserialization that a YAML file fits its
+//! Fuzz target for `milena_text::yaml::check`, which verifies before deserialization that a YAML file fits its
 //! memory budget.
 
 pub fn check(input: &[u8]) {
-    drop(milena_yaml::check(&String::from_utf8_lossy(input)));
+    drop(milena_text::yaml::check(&String::from_utf8_lossy(input)));
 }
 
 pub fn samples() -> Vec<Vec<u8>> {

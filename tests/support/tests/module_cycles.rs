@@ -23,28 +23,6 @@ fn top_level_modules_form_no_cycle() {
     }
 }
 
-/// These two modules would be crates if their public types could move. See docs/internals/decisions.md.
-#[test]
-fn replication_and_coordinators_are_separate_layers() {
-    let mut graph = Graph::new();
-    read_directory(
-        &Path::new(env!("CARGO_MANIFEST_DIR")).join("../../crates/milena-node/src"),
-        &[],
-        &mut graph,
-    );
-    for (layer, allowed) in [
-        ("coordinators", &["memory", "metrics", "node", "peers", "topics"][..]),
-        ("peers", &["memory", "metrics", "node", "throttle", "transport_state", "write"]),
-    ] {
-        for used in graph.remove(layer).unwrap() {
-            assert!(used == layer || allowed.contains(&used.as_str()), "{layer} must not use {used}");
-        }
-        for (module, used) in &graph {
-            assert!(!used.contains(layer), "{module} must not use {layer}");
-        }
-    }
-}
-
 #[test]
 fn cycles_are_found_through_every_form_of_path() {
     let cycle_with = |source: &str| {

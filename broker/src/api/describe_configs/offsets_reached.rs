@@ -11,7 +11,8 @@ use kafka_protocol::{
 };
 use milena_auth::acl::{AclOperation, AclResourceType};
 use milena_control::Refusal;
-use milena_node::{auth::authorization::unauthorized, coordinators::Coordinators};
+use milena_coordinators_io::Coordinators;
+use milena_node::auth::authorization::unauthorized;
 
 use super::{
     Call, GROUP,

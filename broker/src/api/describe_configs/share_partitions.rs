@@ -9,8 +9,8 @@ use kafka_protocol::messages::{
 use milena_auth::acl::{AclOperation, AclResourceType};
 use milena_control::Refusal;
 use milena_coordinators::share_partition::{RecordState, Run};
+use milena_coordinators_io::share::Queues;
 use milena_node::auth::authorization::unauthorized;
-use milena_share_io::Queues;
 use serde::Serialize;
 
 use super::{

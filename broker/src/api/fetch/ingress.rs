@@ -6,7 +6,7 @@ use kafka_protocol::{
     ResponseError,
     messages::{FetchRequest, fetch_request::FetchPartition},
 };
-use milena_node::peers::Peers;
+use milena_peers::Peers;
 use milena_replicas::{Partition, PartitionError, View};
 
 use crate::{

@@ -9,8 +9,8 @@ use backon::{BackoffBuilder as _, ExponentialBuilder};
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use milena_coordinators::Guard;
+use milena_coordinators_io::{Codes, Coordinators, join};
 use milena_mirror_io::{Admission, Mirrors, ProduceParams, ProduceProxy, ProxiedBatch, ProxyRoute};
-use milena_node::coordinators::{Codes, Coordinators, join};
 use milena_records::{
     BatchHeader, MAGIC_V2, ProduceRules, RecordsError, magic_of, up_convert, validate_produce,
 };

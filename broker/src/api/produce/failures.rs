@@ -11,7 +11,7 @@ use kafka_protocol::{
     ResponseError::{TopicAuthorizationFailed, TransactionalIdAuthorizationFailed},
     messages::{OffsetForLeaderEpochRequest, offset_for_leader_epoch_request::OffsetForLeaderPartition},
 };
-use milena_node::peers::Peers;
+use milena_peers::Peers;
 use milena_records::{BatchHeader, HEADER_LEN};
 use milena_replication::PeerHealth;
 

@@ -13,9 +13,9 @@ use milena_net::{LazyTimer, Peer};
 use milena_node::{
     auth::Requester,
     memory::Reservation,
-    peers::transport::wire::{PRODUCE_VERSION, leader_epochs},
     transport_state::{self, BatchResult, Route},
 };
+use milena_peers::transport::wire::{PRODUCE_VERSION, leader_epochs};
 use milena_protocol::{ApiKey, ProduceRequest, RequestHead};
 use milena_replicas::{ObjectBytes, Partition};
 use parking_lot::Mutex;

@@ -5,10 +5,8 @@ use std::{collections::BTreeMap, time::Duration};
 
 use kafka_protocol::{ResponseError, error::ParseResponseErrorCode as _};
 use milena_net::LazyTimer;
-use milena_node::{
-    peers::transport,
-    transport_state::{BatchResult, ForwardedRequest, ProducerSession, Route},
-};
+use milena_node::transport_state::{BatchResult, ForwardedRequest, ProducerSession, Route};
+use milena_peers::transport;
 use milena_records::BatchHeader;
 use milena_replicas::{PartitionError, ProduceVersion, View};
 use tokio::time::{Instant, timeout_at};

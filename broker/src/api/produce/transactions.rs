@@ -6,7 +6,7 @@ use milena_coordinators::{
     Guard,
     transactions::{Error, Generation, Producer, Topics},
 };
-use milena_node::coordinators::{Codes, Membership};
+use milena_coordinators_io::{Codes, Membership};
 use milena_protocol::ProduceRequest;
 use milena_records::BatchHeader;
 use milena_replicas::{Partition, PartitionError};

@@ -8,11 +8,11 @@ use std::{
 };
 
 use milena_auth::Denied;
+use milena_certificates::tls::{config::server_config_with_optional_client_auth, rustls::ServerConfig};
 use milena_control::cluster::Users;
 use milena_crds::listeners::{AuthenticationType, ServedListener, ServedListeners};
 use milena_net::{Connection, ListenerState, Peer};
 use milena_node::{auth::Requester, node::Node};
-use milena_tls::{config::server_config_with_optional_client_auth, rustls::ServerConfig};
 use parking_lot::Mutex;
 use tokio::time::{sleep, timeout};
 

@@ -1,12 +1,12 @@
 use bytes::BufMut as _;
 use futures::future::join_all;
 use kafka_protocol::messages::{FetchRequest, fetch_request::FetchTopic};
-use milena_control::{cluster::BrokerInfo, embedded::Embedded};
-use milena_crds::partition::Generation;
-use milena_internal::{
+use milena_cluster_protocol::{
     Endpoint, Introduction, KeyPair, PublicKey, Tls, introduce, known_states, log_ends, read_frame,
 };
-use milena_node::peers::{
+use milena_control::cluster::BrokerInfo;
+use milena_crds::partition::Generation;
+use milena_peers::{
     probe::reach,
     serve_first_release,
     wire::{Hello, PartitionRequest, RequestFrame},
@@ -18,6 +18,7 @@ use milena_replicas::{
     testing::{TEST_TIMEOUT, leads, leads_in, one_record, until},
 };
 use milena_replication::{Source, Successor};
+use milena_standalone::Standalone;
 use milena_test_support::skip::skip_without_loopback_range;
 use tempfile::TempDir;
 use tokio::{
@@ -35,7 +36,7 @@ const LOOPBACK: [u8; 4] = [127, 0, 0, 1];
 
 /// Broker 0 and its internal listener. It leads a partition that brokers 1 and 2 may follow.
 struct Fixture {
-    cluster: Arc<Embedded>,
+    cluster: Arc<Standalone>,
     broker: Arc<Broker>,
     partition: Arc<Partition>,
     port: u16,

@@ -1,9 +1,9 @@
 //! A broker whose listeners change while clients are connected.
 
+use milena_certificates::tls::{config::client_config, rustls::pki_types::ServerName};
+use milena_cluster_protocol::KeyPair;
 use milena_crds::listeners::{ServedListeners, ServerCertificate};
-use milena_internal::KeyPair;
 use milena_replicas::testing::TEST_TIMEOUT;
-use milena_tls::{config::client_config, rustls::pki_types::ServerName};
 use rcgen::{CertifiedKey, generate_simple_self_signed};
 
 use super::*;

@@ -68,7 +68,7 @@ impl Properties {
     /// # Errors
     /// Returns the line number and a description of an invalid escape sequence.
     pub fn lines(text: &str) -> std::result::Result<Vec<Line>, (usize, String)> {
-        milena_properties::parse(text)
+        milena_text::properties::parse(text)
             .map(|entry| match entry {
                 Ok(entry) => Ok((entry.line, entry.key, entry.value)),
                 Err(error) => Err((error.line, error.to_string())),
@@ -79,7 +79,7 @@ impl Properties {
     /// Decodes a text file from UTF-8, UTF-16 (which Windows shells write), or Latin-1 (which Java reads).
     #[must_use]
     pub fn decode(bytes: &[u8]) -> String {
-        milena_properties::decode(bytes)
+        milena_text::properties::decode(bytes)
     }
 
     /// Sets a property by its Java or librdkafka name.

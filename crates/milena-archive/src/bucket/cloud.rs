@@ -179,7 +179,7 @@ fn read_variables(location: &Location, options: &Options) -> Result<Variables, S
             let path = entry.path();
             if path.is_file() {
                 let value =
-                    milena_properties::decode(&fs::read(&path).map_err(|error| failed(&path, error))?);
+                    milena_text::properties::decode(&fs::read(&path).map_err(|error| failed(&path, error))?);
                 all.insert(entry.file_name().to_string_lossy().to_ascii_lowercase(), value.trim().to_owned());
             }
         }
@@ -187,7 +187,7 @@ fn read_variables(location: &Location, options: &Options) -> Result<Variables, S
     let bundle = all.get("aws_ca_bundle").filter(|path| !path.is_empty() && !all.contains_key(CA_FILE));
     if let Some(path) = bundle.filter(|_| location.scheme() == Scheme::S3) {
         let pem = fs::read(path).map_err(|error| format!("cannot read AWS_CA_BUNDLE, {path}: {error}"))?;
-        all.insert(CA_FILE.to_owned(), milena_properties::decode(&pem));
+        all.insert(CA_FILE.to_owned(), milena_text::properties::decode(&pem));
     }
     Ok(all)
 }

@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures::future::join_all;
-use milena_internal::{
+use milena_cluster_protocol::{
     packs::{self, Cause, Unsaved},
     restore_points::{LedPartition, Request, Response},
 };

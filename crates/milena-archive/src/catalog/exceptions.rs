@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use milena_internal::packs::{Cause, Chain, ChainId, Tail, Unsaved};
+use milena_cluster_protocol::packs::{Cause, Chain, ChainId, Tail, Unsaved};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 

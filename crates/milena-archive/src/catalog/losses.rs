@@ -5,7 +5,7 @@
 
 use std::{collections::BTreeSet, ops::Range};
 
-use milena_internal::restore_points::LedPartition;
+use milena_cluster_protocol::restore_points::LedPartition;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 

@@ -8,7 +8,7 @@ use std::{
 
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use milena_internal::{
+use milena_cluster_protocol::{
     packs::{self, Chain, ChainId},
     restore_points::Request,
 };

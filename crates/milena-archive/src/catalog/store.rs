@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use jiff::{Timestamp, civil::DateTime, tz::TimeZone};
-use milena_internal::packs::{Chain, Tail};
+use milena_cluster_protocol::packs::{Chain, Tail};
 use milena_records::deletion;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use uuid::Uuid;

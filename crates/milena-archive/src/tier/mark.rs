@@ -20,8 +20,8 @@ use std::{
 };
 
 use bytes::Bytes;
+use milena_cluster_protocol::packs::Tail;
 use milena_crds::partition::RemoteState;
-use milena_internal::packs::Tail;
 use milena_records::Batches;
 use milena_storage::{AbortedTransaction, Log, LogReader};
 use tracing::warn;

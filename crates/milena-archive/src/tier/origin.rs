@@ -5,7 +5,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use milena_internal::packs::{Chain, ChainId};
+use milena_cluster_protocol::packs::{Chain, ChainId};
 use tokio::sync::{Mutex, OnceCell, Semaphore};
 
 use super::{

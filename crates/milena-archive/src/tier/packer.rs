@@ -12,7 +12,7 @@ use std::{
 };
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use milena_internal::packs::{Cause, Chain, Request, Saved, Unsaved};
+use milena_cluster_protocol::packs::{Cause, Chain, Request, Saved, Unsaved};
 use tokio::task::JoinSet;
 
 use super::{

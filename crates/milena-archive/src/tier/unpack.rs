@@ -4,7 +4,7 @@ use std::{collections::HashMap, fs::File, ops::Range, os::unix::fs::FileExt as _
 
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use milena_internal::packs::{Chain, ChainId};
+use milena_cluster_protocol::packs::{Chain, ChainId};
 use milena_storage::AbortedTransaction;
 
 use super::{

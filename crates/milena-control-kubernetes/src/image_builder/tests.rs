@@ -364,7 +364,7 @@ fn a_broker_of_the_first_release_that_takes_over_has_no_key_and_none_of_the_new_
     let mut reported = lease(1, Some("holder"), 0);
     let notes = [
         (names::INTERNAL_ENDPOINT, endpoint('b').annotation(1)),
-        (names::OPERATOR_KEY, milena_internal::operator_annotation(endpoint('c').key, 1)),
+        (names::OPERATOR_KEY, milena_cluster_protocol::operator_annotation(endpoint('c').key, 1)),
         (names::FEATURES, Features::own().to_string()),
     ];
     reported.annotations_mut().extend(notes.map(|(name, text)| (name.to_owned(), text)));

@@ -8,13 +8,13 @@ use k8s_openapi::{
     jiff::Timestamp,
 };
 use kube::ResourceExt as _;
+use milena_cluster_protocol::Endpoint;
 use milena_crds::{
     deleted::PermanentDeletions,
     names,
     partition::{Generation, Offline},
     rollback,
 };
-use milena_internal::Endpoint;
 use uuid::Uuid;
 
 use super::super::broker_identity::BrokerIdentity;

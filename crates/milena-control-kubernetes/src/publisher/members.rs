@@ -9,9 +9,9 @@ use std::{net::IpAddr, sync::Arc};
 
 use imbl::OrdMap;
 use kube::ResourceExt as _;
+use milena_cluster_protocol::introduction::members::{self, Registration};
 use milena_control::cluster::{BrokerInfo, ClusterImage};
 use milena_crds::names;
-use milena_internal::introduction::{members, members::Registration};
 
 use super::super::{
     broker_identity::BrokerIdentity,
@@ -110,9 +110,9 @@ impl Members {
 
 #[cfg(test)]
 mod tests {
+    use milena_cluster_protocol::{Endpoint, PublicKey};
     use milena_control::cluster::Features;
     use milena_crds::{KafkaCluster, KafkaPartitions};
-    use milena_internal::{Endpoint, PublicKey};
     use serde_json::json;
 
     use super::*;

@@ -7,11 +7,11 @@ use kube::{
     Api, Client,
     api::{Patch, PatchParams},
 };
-use milena_crds::KafkaPartitions;
-use milena_internal::{
+use milena_cluster_protocol::{
     Member,
     introduction::members::{Registration, annotation_of, object_name},
 };
+use milena_crds::KafkaPartitions;
 use milena_kubeclient::WriteTimeout;
 use serde_json::json;
 use tokio::{task::JoinSet, time::sleep};

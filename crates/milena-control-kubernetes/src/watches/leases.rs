@@ -18,8 +18,8 @@ use kube::{
     api::ListParams,
     runtime::watcher::{self, Config, Event},
 };
+use milena_cluster_protocol::introduction::members;
 use milena_crds::{KafkaCluster, names};
-use milena_internal::introduction::members;
 use milena_kubeclient::Guarded;
 use tokio::{sync::watch, time::sleep};
 use tracing::debug;

@@ -4,6 +4,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use imbl::{HashMap, HashSet, OrdMap, ordmap::DiffItem};
+use milena_cluster_protocol::{Endpoint, PublicKey};
 use milena_crds::{
     KafkaClusterSpec,
     deleted::DeletedTopic,
@@ -12,7 +13,6 @@ use milena_crds::{
     partition::{Offline, PartitionKey, PartitionState, RemoteState},
     settings::{Config, usual},
 };
-use milena_internal::{Endpoint, PublicKey};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 

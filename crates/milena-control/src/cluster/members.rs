@@ -4,7 +4,7 @@
 
 use std::net::IpAddr;
 
-use milena_internal::{Member, PublicKey};
+use milena_cluster_protocol::{Member, PublicKey};
 
 use super::{BrokerInfo, ClusterImage};
 
@@ -54,7 +54,7 @@ impl BrokerInfo {
 mod tests {
     use std::sync::Arc;
 
-    use milena_internal::{Endpoint, KeyPair};
+    use milena_cluster_protocol::{Endpoint, KeyPair};
 
     use super::*;
 

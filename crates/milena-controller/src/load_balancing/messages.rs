@@ -1,8 +1,8 @@
 //! The condition and Event messages of load-based balancing.
 
+use milena_cluster_protocol::usage::Origin;
 use milena_crds::balance::Balance;
 use milena_crds::names;
-use milena_internal::usage::Origin;
 use milena_reasons::Reason;
 
 use crate::disk_usage::MAX_DISK_PERCENT;

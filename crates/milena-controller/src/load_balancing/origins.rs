@@ -3,8 +3,8 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+use milena_cluster_protocol::usage::{Origin, Response};
 use milena_crds::partition::PartitionKey;
-use milena_internal::usage::{Origin, Response};
 
 /// A partition's dominant producer zone is forgotten if no broker reports it in this many consecutive load
 /// measurements. A shorter gap is treated as a pause of the producers.

@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
+use milena_cluster_protocol::usage::{Disk, Response};
 use milena_crds::partition::PartitionKey;
-use milena_internal::usage::{Disk, Response};
 
 use super::origins::Origins;
 use crate::cluster_view::ClusterView;

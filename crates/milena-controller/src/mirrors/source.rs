@@ -127,7 +127,7 @@ fn add_defaults(all: &mut BTreeMap<String, String>) {
 }
 
 fn read_properties(bytes: &[u8]) -> Result<BTreeMap<String, String>, String> {
-    milena_properties::parse(&milena_properties::decode(bytes))
+    milena_text::properties::parse(&milena_text::properties::decode(bytes))
         .map(|entry| entry.map(|entry| (entry.key, entry.value)))
         .collect::<Result<_, _>>()
         .map_err(|error| format!("has an error in line {} of {PROPERTIES}: {error}", error.line))

@@ -4,9 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use k8s_openapi::jiff::SignedDuration;
+use milena_cluster_protocol::disk_topics::DiskTopic;
 use milena_crds::partition::{PartitionState, RememberedState, Report};
 use milena_crds::{KafkaTopicSpec, names};
-use milena_internal::disk_topics::DiskTopic;
 use uuid::Uuid;
 
 use super::World;

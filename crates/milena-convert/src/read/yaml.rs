@@ -2,7 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use milena_yaml::{Event, Events, SyntaxError};
+use milena_text::yaml::{Event, Events, SyntaxError};
 use serde::de::IgnoredAny;
 
 use super::{map, scalar};

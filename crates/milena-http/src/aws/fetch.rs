@@ -140,7 +140,7 @@ async fn fetch(http: &CloudClient, source: &Source) -> Result<Credentials> {
 
 fn read_token(path: &str) -> Result<String> {
     let token = fs::read(path).map_err(|error| CredentialError::permanent(format!("{path}: {error}")))?;
-    Ok(milena_properties::decode(&token).trim().to_owned())
+    Ok(milena_text::properties::decode(&token).trim().to_owned())
 }
 
 async fn send(http: &CloudClient, request: Builder, body: String) -> Result<Response> {

@@ -19,6 +19,7 @@ use kafka_protocol::{
 };
 use milena_admin::Topics;
 use milena_coordinators::transactions::{Add, Anchor, Error, Producer, Transaction};
+use milena_coordinators_io::{FIRST_PRODUCER_ID, OFFSETS_TOPIC, new_producer_id};
 use milena_mirror::{
     coordinators::{MarkerSearch, SourceOutcome, SourceTransaction, anchor_token},
     topics::Listing,
@@ -31,7 +32,6 @@ use milena_mirror::{
     },
     write_back::is_commit_marker,
 };
-use milena_node::coordinators::{FIRST_PRODUCER_ID, OFFSETS_TOPIC, new_producer_id};
 use milena_reasons::Reason;
 use milena_records::Batches;
 use milena_replicas::clock::now_ms;

@@ -19,6 +19,7 @@ use std::{
 
 use futures::future::join_all;
 use milena_coordinators::transactions::{Producer, Transaction};
+use milena_coordinators_io::OFFSETS_TOPIC;
 use milena_crds::{
     mirror::{MirrorFindings, MirrorIssue, MirrorPlan, Phase},
     names::RESOLVE_COMMITS,
@@ -34,7 +35,6 @@ use milena_mirror::{
         scope::involves_source,
     },
 };
-use milena_node::coordinators::OFFSETS_TOPIC;
 use milena_reasons::Reason;
 use milena_replicas::{Partition, clock::now_ms};
 use tokio::{

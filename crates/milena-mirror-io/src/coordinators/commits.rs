@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use kafka_protocol::ResponseError;
 use milena_coordinators::transactions::{End, Generation, Producer, State, Transaction};
+use milena_coordinators_io::{followed_mirror, new_producer_id};
 use milena_mirror::{
     coordinators::{SourceOutcome, Stage},
     transactions::{
@@ -17,7 +18,6 @@ use milena_mirror::{
         requests::{end_like_source, next_producer},
     },
 };
-use milena_node::coordinators::{followed_mirror, new_producer_id};
 
 use super::{
     CoordinatorKind, NotProxied,

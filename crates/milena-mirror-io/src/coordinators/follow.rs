@@ -7,15 +7,13 @@ use std::{
 };
 
 use milena_coordinators::transactions::State;
+use milena_coordinators_io::{OFFSETS_TOPIC, Orphans, TRANSACTIONS_TOPIC};
 use milena_crds::mirror::{Blocker, MirrorFindings, MirrorIssue, MirrorPlan, Phase, ReadyPartition};
 use milena_mirror::{
     coordinators::{OffsetFollower, Stage},
     topics::{blocking_trouble, first_few},
 };
-use milena_node::{
-    coordinators::{OFFSETS_TOPIC, Orphans, TRANSACTIONS_TOPIC},
-    topics,
-};
+use milena_node::topics;
 use milena_reasons::Reason;
 use milena_replicas::clock::now_ms;
 use tokio::time::{Instant, sleep};

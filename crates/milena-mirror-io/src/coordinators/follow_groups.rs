@@ -11,8 +11,8 @@ use kafka_protocol::messages::{
 };
 use milena_admin::{Connection, Topics};
 use milena_coordinators::groups::{Error, OffsetChange, SourceResponse, classic::State};
+use milena_coordinators_io::{OFFSETS_TOPIC, coordinator_of, log_ends};
 use milena_mirror::coordinators::{LocalOffsets, OffsetFollower, SourceOffsets};
-use milena_node::coordinators::{OFFSETS_TOPIC, coordinator_of, log_ends};
 use milena_protocol::messages::StreamsGroupDescribeRequest;
 use milena_reasons::Reason;
 use milena_replicas::clock::now_ms;

@@ -10,6 +10,7 @@ use futures::future::join_all;
 use kafka_protocol::messages::{DescribeTransactionsRequest, ListTransactionsRequest, TransactionalId};
 use milena_control::cluster::ClusterImage;
 use milena_coordinators::transactions::{Adopt, Error, Producer, State, Topics, Transaction};
+use milena_coordinators_io::{TRANSACTIONS_TOPIC, coordinator_of, new_producer_id};
 use milena_mirror::{
     coordinators::Stage,
     transactions::{
@@ -18,7 +19,6 @@ use milena_mirror::{
         scope::{delays_failback, involves_source},
     },
 };
-use milena_node::coordinators::{TRANSACTIONS_TOPIC, coordinator_of, new_producer_id};
 
 use super::{
     CoordinatorKind,

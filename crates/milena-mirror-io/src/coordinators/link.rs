@@ -18,9 +18,9 @@ use kafka_protocol::{
 use milena_admin::{Connection, Error, KafkaError};
 use milena_control::cluster::{ClusterImage, Topic};
 use milena_coordinators::groups::{self, Response};
+use milena_coordinators_io::{GroupCoordinator, show_topics};
 use milena_crds::mirror::{MirrorIssue, Phase};
 use milena_mirror::coordinators::Stage;
-use milena_node::coordinators::{GroupCoordinator, show_topics};
 use milena_reasons::Reason;
 use parking_lot::Mutex;
 use tokio::{

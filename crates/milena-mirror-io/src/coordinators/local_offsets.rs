@@ -13,8 +13,8 @@ use kafka_protocol::{
     },
 };
 use milena_coordinators::transactions::{Add, Generation, Producer, Topics};
+use milena_coordinators_io::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC, coordinator_of};
 use milena_mirror::coordinators::Stage;
-use milena_node::coordinators::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC, coordinator_of};
 
 use super::{CoordinatorKind, CoordinatorProxy, NotProxied, UNAVAILABLE, text};
 

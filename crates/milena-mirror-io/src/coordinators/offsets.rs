@@ -29,12 +29,12 @@ use milena_coordinators::{
     },
     transactions::Producer,
 };
+use milena_coordinators_io::Codes;
 use milena_crds::mirror::Phase;
 use milena_mirror::{
     coordinators::{SourceOffsets, Stage},
     topics::selects_topic,
 };
-use milena_node::coordinators::Codes;
 
 use super::{CoordinatorKind, CoordinatorProxy, NotProxied, UNAVAILABLE, link::Call, text};
 

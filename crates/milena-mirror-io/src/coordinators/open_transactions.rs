@@ -14,8 +14,8 @@ use milena_coordinators::{
     groups::Error as GroupError,
     transactions::{Error, Producer, State},
 };
+use milena_coordinators_io::TRANSACTIONS_TOPIC;
 use milena_mirror::{records::OpenTransaction, transactions::cutover::can_carry_offset};
-use milena_node::coordinators::TRANSACTIONS_TOPIC;
 
 use super::{
     follow::Unfinished,

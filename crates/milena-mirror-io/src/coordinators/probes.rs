@@ -11,11 +11,11 @@ use futures::future::join_all;
 use kafka_protocol::{ResponseError, messages::InitProducerIdRequest};
 use milena_admin::{Connection, OffsetSpec};
 use milena_coordinators::transactions::Producer;
+use milena_coordinators_io::{log_ends, new_producer_id};
 use milena_mirror::{
     coordinators::Stage,
     transactions::{cutover::is_abort_unexpected, requests::adoption},
 };
-use milena_node::coordinators::{log_ends, new_producer_id};
 use tokio::time::{Instant, sleep};
 use tracing::warn;
 

@@ -16,6 +16,7 @@ use milena_coordinators::{
     groups::{Error, Response, share},
     share_state::SharePartitionKey,
 };
+use milena_coordinators_io::log_ends;
 use milena_crds::{
     mirror::{Blocker, MirrorIssue},
     settings::check_group,
@@ -24,7 +25,6 @@ use milena_mirror::{
     coordinators::{ShareFollower, StartOffsets, TopicPartition},
     topics::{first_few, warning_trouble},
 };
-use milena_node::coordinators::log_ends;
 use milena_protocol::messages::{
     AlterShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequest,
     alter_share_group_offsets_request::{

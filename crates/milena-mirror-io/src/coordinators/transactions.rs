@@ -18,6 +18,7 @@ use milena_control::cluster::ClusterImage;
 use milena_coordinators::transactions::{
     Add, Adopt, Effects, End, Error, Init, Producer, Response, Transaction,
 };
+use milena_coordinators_io::{PartitionRelay, TransactionCoordinator, followed_mirror};
 use milena_crds::mirror::{MirrorPlan, Phase};
 use milena_mirror::{
     coordinators::Stage,
@@ -29,7 +30,6 @@ use milena_mirror::{
         scope::{is_local, is_open_at_source},
     },
 };
-use milena_node::coordinators::{PartitionRelay, TransactionCoordinator, followed_mirror};
 use milena_reasons::Reason;
 use tokio::{sync::oneshot, time::Instant};
 

@@ -29,7 +29,8 @@ use milena_mirror::topics::{
     deletions::{DeletionGuard, Deletions, Review, SourceTopicState, source_topic_state},
     first_few, free_id, outdated_plan, replicas_here, selects_topic, skipped_after_cutover, warning_trouble,
 };
-use milena_node::{node::Node, peers::Peers, topics};
+use milena_node::{node::Node, topics};
+use milena_peers::Peers;
 use milena_reasons::Reason;
 use tokio::time::Instant;
 use tracing::{debug, info, warn};

@@ -13,7 +13,7 @@ use milena_mirror::{
     },
     write_back::{LogMatch, compare_records},
 };
-use milena_node::peers::Peers;
+use milena_peers::Peers;
 use milena_protocol::client::{
     EARLIEST, LATEST, fetch_request, list_offsets_request, offset_at, records_from,
 };

@@ -12,7 +12,7 @@ use milena_mirror::topics::{
     Listing, SourceTopic, active_mirror, blocking_trouble, configs::SourceConfigs, first_few, selects_topic,
     warning_trouble,
 };
-use milena_node::peers::Peers;
+use milena_peers::Peers;
 use milena_reasons::Reason;
 
 use crate::{

@@ -163,7 +163,8 @@ async fn plaintext_client_on_a_tls_port_is_detected() {
     let rcgen::CertifiedKey { cert, signing_key } =
         rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
     let (cert, key) = (cert.pem(), signing_key.serialize_pem());
-    let server = milena_tls::config::server_config(cert.as_bytes(), key.as_bytes(), None).unwrap();
+    let server =
+        milena_certificates::tls::config::server_config(cert.as_bytes(), key.as_bytes(), None).unwrap();
     let error = other.accept_tls(server, crate::testing::TEST_TIMEOUT).await.unwrap_err();
     assert!(error.to_string().contains("plaintext"), "{error}");
     one.readable().await.unwrap();

@@ -66,7 +66,7 @@ impl ClientState {
     }
 
     /// Returns whether 3/4 of this budget or of the combined budget are in use.
-    pub(crate) fn is_nearly_full(self) -> bool {
+    pub fn is_nearly_full(self) -> bool {
         let budgets = process_budgets();
         budgets.state_bytes().is_some_and(|limit| {
             self.used_bytes() >= limit / 4 * 3

@@ -31,7 +31,8 @@ pub enum ReplicationPath {
 const PATH_LABELS: [&str; 4] = ["within_zone", "across_zones", "unknown", "bucket"];
 
 impl ReplicationPath {
-    pub(crate) fn of(crossing: Crossing, by_reference: bool) -> ReplicationPath {
+    /// Returns the path of records that were sent inline, or as a reference to a transport object.
+    pub fn of(crossing: Crossing, by_reference: bool) -> ReplicationPath {
         match crossing {
             Crossing::No => ReplicationPath::WithinZone,
             _ if by_reference => ReplicationPath::Bucket,
@@ -42,16 +43,19 @@ impl ReplicationPath {
 }
 
 /// Byte counters, indexed by [`ReplicationPath`].
-pub(crate) type PathCounters = [Counter; 4];
+pub type PathCounters = [Counter; 4];
 
 /// The metrics of the traffic between brokers.
 #[derive(Default)]
 pub struct ReplicationMetrics {
     /// 1 while this broker avoids the bucket.
     pub fallback: Gauge,
-    pub(crate) uploads: Counter,
-    pub(crate) downloads: Counter,
-    pub(crate) bypasses: Counter,
+    /// The number of uploaded transport objects.
+    pub uploads: Counter,
+    /// The number of downloaded transport objects.
+    pub downloads: Counter,
+    /// The number of times that a backlogged producer bypassed the bucket.
+    pub bypasses: Counter,
     fallback_bytes: Counter,
     total: PathCounters,
     /// Not exported to Prometheus, because the number of topics has no limit.
@@ -85,17 +89,12 @@ impl ReplicationMetrics {
     }
 
     /// Returns a topic's counters, which callers can keep to avoid the lookup.
-    pub(crate) fn topic(&self, id: Uuid) -> Arc<PathCounters> {
+    pub fn topic(&self, id: Uuid) -> Arc<PathCounters> {
         self.topics.lock().entry(id).or_default().clone()
     }
 
-    pub(crate) fn count(
-        &self,
-        topic: &PathCounters,
-        replica: &Partition,
-        path: ReplicationPath,
-        bytes: usize,
-    ) {
+    /// Adds replicated bytes to the counters of their path.
+    pub fn count(&self, topic: &PathCounters, replica: &Partition, path: ReplicationPath, bytes: usize) {
         for counter in [topic, &self.total].into_iter().filter_map(|counters| counters.get(path as usize)) {
             counter.inc_by(bytes as u64);
         }

@@ -3,8 +3,8 @@
 use std::any::Any;
 
 use futures::future::BoxFuture;
-use milena_admin::BrokerCondition;
 use milena_archive::bucket::Bucket;
+use milena_reasons::BrokerCondition;
 use uuid::Uuid;
 
 /// The broker's object storage, which `milena-archive-io` implements and hands to the [`Node`](super::Node).

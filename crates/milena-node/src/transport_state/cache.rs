@@ -23,7 +23,9 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(5);
 /// The cache's limit divided by this number is set aside for the buffers of evicted objects.
 const SPARE_DIVISOR: usize = 8;
 
+/// A cache of transport objects with a memory limit.
 pub struct Cache {
+    /// The memory for objects that are cached or being downloaded.
     pub budget: Budget,
     spare_bytes: usize,
     entries: Mutex<HashMap<TransportObject, Entry>>,
@@ -60,6 +62,7 @@ impl Drop for Recycled {
 }
 
 impl Cache {
+    /// Creates an empty cache.
     pub fn new(limit_bytes: usize) -> Cache {
         let spare_bytes = limit_bytes / SPARE_DIVISOR;
         Cache { budget: Budget::new(limit_bytes - spare_bytes), spare_bytes, entries: Mutex::default() }

@@ -41,7 +41,7 @@ const MIN_OBJECTS_IN_FLIGHT: usize = 4;
 /// Estimated memory of a batch besides its records, in bytes.
 const BATCH_OVERHEAD_BYTES: usize = 1024;
 /// The tagged field of a forwarded batch that holds the leader epoch that its sender knew.
-pub(crate) const LEADER_EPOCH_TAG: i32 = 0x4d80;
+pub const LEADER_EPOCH_TAG: i32 = 0x4d80;
 
 /// Source of the IDs of sessions and requests.
 static NEXT_ID: AtomicU64 = AtomicU64::new(0);
@@ -125,12 +125,13 @@ impl ProducerSession {
         self.progress.lock().has_gap
     }
 
-    pub(crate) fn is_bypassing(&self) -> bool {
+    /// Returns true while this producer bypasses the bucket because of a backlog.
+    pub fn is_bypassing(&self) -> bool {
         self.progress.lock().backlog.is_bypassing(steady_ms())
     }
 
     /// See [`BacklogDetector::on_request`].
-    pub(crate) fn detect_backlog(&self, timestamp: i64, limit: Duration) -> bool {
+    pub fn detect_backlog(&self, timestamp: i64, limit: Duration) -> bool {
         let limit_ms = i64::try_from(limit.as_millis()).unwrap_or(i64::MAX);
         self.progress.lock().backlog.on_request(steady_ms(), timestamp, limit_ms)
     }
@@ -212,17 +213,21 @@ impl ForwardedRequest {
 }
 
 /// An admitted request.
-pub(crate) struct Queued {
+pub struct Queued {
+    /// Where the request goes.
     pub route: Route,
+    /// The fields that identify the request to the leader.
     pub head: RequestHead,
+    /// The request itself.
     pub body: ProduceRequest,
     /// An upper bound of the encoded size.
     pub bytes: usize,
+    /// The state that waits for the response.
     pub in_flight: InFlight,
 }
 
 /// What the ingress keeps of a request until the leader responds. Dropping it fails the request.
-pub(crate) struct InFlight {
+pub struct InFlight {
     /// The replica and the size of each batch.
     pub batches: Vec<(Arc<Partition>, usize)>,
     /// The arrival time of the client's request, if it goes through the bucket.
@@ -265,18 +270,22 @@ impl Drop for SessionGuard {
 }
 
 /// The admitted requests. The budget bounds this channel and all later queues.
-pub(crate) struct Queue {
+pub struct Queue {
+    /// The memory for requests in flight.
     pub budget: Budget,
     sender: mpsc::UnboundedSender<Queued>,
+    /// The receiving end, until the batcher takes it.
     pub receiver: Mutex<Option<mpsc::UnboundedReceiver<Queued>>>,
 }
 
 impl Queue {
+    /// Creates an empty queue.
     pub fn new(limit_bytes: usize) -> Queue {
         let (sender, receiver) = mpsc::unbounded_channel();
         Queue { budget: Budget::new(limit_bytes), sender, receiver: Mutex::new(Some(receiver)) }
     }
 
+    /// Returns the size limit of a transport object in bytes.
     pub fn object_bytes(&self) -> usize {
         (self.budget.limit / MIN_OBJECTS_IN_FLIGHT).min(MAX_OBJECT_BYTES)
     }

@@ -46,7 +46,7 @@ impl TrueLeaderClients {
     }
 
     /// Waits for clients that the other brokers do not know yet.
-    pub(crate) async fn take_unshared(&self) -> Vec<u32> {
+    pub async fn take_unshared(&self) -> Vec<u32> {
         self.added.notified().await;
         self.unshared.lock().drain().collect()
     }

@@ -1,8 +1,8 @@
 //! The simulated network, which drops, delays, duplicates and reorders messages.
 
+use milena_cluster_protocol::known_states::PartitionRequest;
 use milena_controller::ChunkWrite;
 use milena_crds::partition::Report;
-use milena_internal::known_states::PartitionRequest;
 use milena_test_support::random::Random;
 
 use super::log::Record;

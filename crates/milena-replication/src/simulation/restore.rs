@@ -1,10 +1,10 @@
 //! Simulated etcd restores (safety rule 13). An older version of the KafkaPartitions object reappears,
 //! brokers report their last known states, and an operator recovers the latest state.
 
+use milena_cluster_protocol::known_states::PartitionRequest;
 use milena_controller::Cluster;
 use milena_crds::partition::{Generation, PartitionKey, PartitionState, RememberedState};
 use milena_crds::restore::DeclaredRestore;
-use milena_internal::known_states::PartitionRequest;
 
 use super::checker::Violation;
 use super::network::Message;

@@ -7,8 +7,10 @@ pub(super) struct Properties(HashMap<String, String>);
 
 impl Properties {
     pub(super) fn parse(bytes: &[u8]) -> Properties {
-        let text = milena_properties::decode(bytes);
-        Properties(milena_properties::parse(&text).flatten().map(|entry| (entry.key, entry.value)).collect())
+        let text = milena_text::properties::decode(bytes);
+        Properties(
+            milena_text::properties::parse(&text).flatten().map(|entry| (entry.key, entry.value)).collect(),
+        )
     }
 
     pub(super) fn get(&self, key: &str) -> Option<&str> {

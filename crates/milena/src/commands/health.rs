@@ -3,10 +3,9 @@
 use std::collections::BTreeSet;
 
 use milena_admin::{
-    BrokerCondition, Cluster, Condition, Diagnosis, ElectionNotice, Health, UnhealthyPartition,
-    group_unhealthy,
+    Cluster, Condition, Diagnosis, ElectionNotice, Health, UnhealthyPartition, group_unhealthy,
 };
-use milena_reasons::Reason;
+use milena_reasons::{BrokerCondition, Reason};
 use serde::Serialize;
 
 use super::{

@@ -12,7 +12,7 @@ use std::{
     time::Duration,
 };
 
-use milena_internal::packs::{Cause, Unsaved};
+use milena_cluster_protocol::packs::{Cause, Unsaved};
 use tokio::sync::SemaphorePermit;
 use uuid::Uuid;
 

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use milena_storage::{LogReader, SealedSegment};
+use milena_storage::SealedSegment;
 
 use super::node::{FOLDER, Node, batch, marker, policy, settle};
 use crate::{

@@ -7,7 +7,7 @@ mod replicas;
 use std::{cell::RefCell, collections::BTreeMap, sync::Arc};
 
 use futures::future::BoxFuture;
-use milena_internal::{
+use milena_cluster_protocol::{
     packs,
     restore_points::{LedPartition, Request, Response},
 };

@@ -10,7 +10,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use milena_internal::{
+use milena_cluster_protocol::{
     packs,
     restore_points::{LedPartition, Request, Response},
 };

@@ -17,7 +17,7 @@ use std::{
     },
 };
 
-use milena_internal::{
+use milena_cluster_protocol::{
     packs::{self, Cause, Unsaved},
     restore_points::{LedPartition, Request, Response},
 };

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use k8s_openapi::jiff::SignedDuration;
+use milena_cluster_protocol::usage::{Disk, Origin, PartitionUsage, Response, heaviest};
 use milena_crds::balance::Balance;
 use milena_crds::partition::PartitionState;
 use milena_crds::{KafkaTopicSpec, names};
-use milena_internal::usage::{Disk, Origin, PartitionUsage, Response, heaviest};
 
 use crate::tests::World;
 use crate::tests::moves::settle;

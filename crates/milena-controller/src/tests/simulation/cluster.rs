@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use k8s_openapi::jiff::SignedDuration;
+use milena_cluster_protocol::usage::{Disk, PartitionUsage, Response, heaviest};
 use milena_crds::KafkaTopicSpec;
 use milena_crds::partition::{Member, PartitionKey, PartitionState};
-use milena_internal::usage::{Disk, PartitionUsage, Response, heaviest};
 use uuid::Uuid;
 
 use crate::tests::World;

@@ -2,10 +2,10 @@ use std::{collections::BTreeSet, path::Path, sync::atomic::AtomicUsize};
 
 use futures::FutureExt as _;
 use milena_auth::acl::{AccessReview, AclPatternType, AclPermission, Binding};
+use milena_cluster_protocol::Member;
 use milena_control::users::{AclChanges, UserEdit, new_spec};
 use milena_coordinators::groups::consumer::Viewer as _;
 use milena_crds::{KafkaUser, KafkaUserSpec, user::Authorization};
-use milena_internal::Member;
 
 use super::*;
 use crate::auth::Requester;

@@ -121,7 +121,7 @@ impl SchemaOptions {
 
 /// Returns the KafkaSchema resources in a YAML or JSON text.
 pub fn read_objects(text: &str) -> Result<Vec<Candidate>, String> {
-    milena_yaml::check(text).map_err(|error| error.to_string())?;
+    milena_text::yaml::check(text).map_err(|error| error.to_string())?;
     let mut candidates = Vec::new();
     for document in serde_yaml::Deserializer::from_str(text) {
         let document = serde_yaml::Value::deserialize(document).map_err(|error| error.to_string())?;

@@ -1,0 +1,50 @@
+//! Applies the manifests of `--apply`, and adopts the data that Apache Kafka left.
+
+use std::collections::BTreeSet;
+
+use milena_standalone::{Standalone, kafka::Adoption, manifest::Manifest};
+use milena_storage::LogDirs;
+use uuid::Uuid;
+
+use super::{mirrors::AppliedFile, print_line};
+use crate::cli::Cli;
+
+/// The state adopted from data directories that Apache Kafka wrote, and the IDs of the newly adopted topics.
+/// `None` if there is no such data.
+pub type Adopted = Option<(Adoption, BTreeSet<Uuid>)>;
+
+/// Adopts any data that Apache Kafka left in the directories, and applies the manifests. The KafkaCluster
+/// manifest is applied before the adoption, because it names the cluster. The other manifests are applied
+/// afterward, because they may refer to adopted topics.
+pub fn prepare_objects(
+    standalone: &Standalone,
+    dirs: &LogDirs,
+    manifests: Vec<Manifest>,
+) -> Result<Adopted, String> {
+    let Some(adoption) = standalone.look_for_kafka(dirs)? else {
+        return apply(standalone, &manifests).map(|()| None);
+    };
+    let (clusters, topics): (Vec<_>, Vec<_>) =
+        manifests.into_iter().partition(|manifest| matches!(manifest, Manifest::Cluster(_)));
+    apply(standalone, &clusters)?;
+    let new = standalone.adopt(&adoption, dirs)?;
+    apply(standalone, &topics)?;
+    Ok(Some((adoption, new)))
+}
+
+pub fn apply(standalone: &Standalone, manifests: &[Manifest]) -> Result<(), String> {
+    for change in standalone.apply(manifests)? {
+        print_line(&change);
+    }
+    Ok(())
+}
+
+pub fn read_manifests(cli: &Cli) -> Result<(Vec<AppliedFile>, Vec<Manifest>), String> {
+    let (mut files, mut all) = (Vec::new(), Vec::new());
+    for path in &cli.apply {
+        let (file, manifests) = AppliedFile::read(path)?;
+        files.push(file);
+        all.extend(manifests);
+    }
+    Ok((files, all))
+}

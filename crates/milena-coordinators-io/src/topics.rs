@@ -1,0 +1,44 @@
+//! Exposes the cluster's topics to the group coordinator.
+
+use std::sync::Arc;
+
+use milena_control::cluster::ClusterImage;
+use milena_coordinators::groups::consumer::{Topic, Topics};
+use milena_crds::names::is_internal;
+use milena_node::node::Node;
+use uuid::Uuid;
+
+use super::GroupCoordinator;
+
+/// Updates a group coordinator's list of topics from the current metadata image. Call it under the
+/// coordinator's lock, so that a concurrent call cannot overwrite a newer image with an older image.
+pub fn show_topics(coordinator: &mut GroupCoordinator, node: &Node) {
+    let image = node.view().image.clone();
+    // The memory address identifies the metadata image. The coordinator keeps the image alive, so no newer
+    // image can reuse the address.
+    coordinator.update_topics(Arc::as_ptr(&image).addr(), || Arc::new(ImageTopics(image)));
+}
+
+struct ImageTopics(Arc<ClusterImage>);
+
+impl std::fmt::Debug for ImageTopics {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{} topics", self.0.topics.len())
+    }
+}
+
+impl Topics for ImageTopics {
+    fn topic(&self, name: &str) -> Option<Topic> {
+        let topic = self.0.topic(name)?;
+        Some(Topic { id: topic.id, partitions: topic.partition_count() })
+    }
+
+    fn name(&self, id: Uuid) -> Option<Arc<str>> {
+        self.0.topic_by_id(id).map(|topic| topic.name.clone())
+    }
+
+    /// Skips internal topics, which must be subscribed to by name: `.*` must not match `__consumer_offsets`.
+    fn for_each_name(&self, each: &mut dyn FnMut(&str)) {
+        self.0.topics.keys().filter(|name| !is_internal(name)).for_each(|name| each(name));
+    }
+}

@@ -1,0 +1,201 @@
+//! Creates, updates and deletes KafkaTopics.
+
+use std::sync::Arc;
+
+use k8s_openapi::{apimachinery::pkg::apis::meta::v1::Time, jiff::Timestamp};
+use kafka_protocol::ResponseError;
+use milena_control::{Mirrored, NewTopic, Refusal, check_case_collision};
+use milena_controller::{Broker, Removal};
+use milena_crds::{KafkaTopic, KafkaTopicSpec, names};
+use uuid::Uuid;
+
+use super::{Store, TOPICS};
+use crate::files::FileError;
+
+impl Store {
+    /// Creates a topic with its partitions.
+    pub fn create(&mut self, topic: NewTopic) -> Result<Uuid, Refusal> {
+        let is_restored = topic.earlier.is_some();
+        let (id, object_name) = self.add(topic)?;
+        if let Err(error) = self.decide() {
+            // The topic's partitions could not be stored. Remove the new KafkaTopic again, because a topic
+            // without partitions is unusable.
+            if is_restored {
+                self.remove(&object_name)?;
+            } else {
+                self.forget(&object_name)?;
+            }
+            return Err(error.into());
+        }
+        Ok(id)
+    }
+
+    /// Writes the KafkaTopic of a new topic, and returns the topic id and object name. [`Store::decide`]
+    /// creates the partitions.
+    pub fn add(&mut self, topic: NewTopic) -> Result<(Uuid, String), Refusal> {
+        if let Some(replaced) = topic.earlier.as_ref().and_then(|earlier| earlier.replaces) {
+            self.soft_delete(replaced)?;
+        }
+        let taken = |object: &KafkaTopic| object.topic_name() == topic.name;
+        if self.topics.values().any(|object| taken(object)) {
+            let message = format!("Topic '{}' already exists.", topic.name);
+            return Err(Refusal::new(ResponseError::TopicAlreadyExists, message));
+        }
+        self.check_case_collision(&topic.name, std::iter::empty())?;
+        let object_name = names::object_name(&topic.name);
+        let spec = KafkaTopicSpec {
+            cluster: self.cluster.metadata.name.clone().unwrap_or_default(),
+            topic_name: (object_name != topic.name).then(|| topic.name.clone()),
+            partitions: topic.partitions,
+            replicas: topic.replicas,
+            config: topic.config.clone(),
+        };
+        let id = topic.mirrored.as_ref().and_then(|mirrored| mirrored.id).unwrap_or_else(Uuid::new_v4);
+        let mut object = new_topic(&object_name, spec, id);
+        object.metadata.annotations = topic.annotations();
+        let id = topic.earlier.as_ref().map_or(id, |earlier| earlier.id);
+        self.put_topic(object)?;
+        Ok((id, object_name))
+    }
+
+    /// Rejects a topic whose directories would collide with another topic's on a case-insensitive file
+    /// system. Checks existing topics, and the topics in `comes`, which are about to be created.
+    pub fn check_case_collision<'a>(
+        &'a self,
+        name: &str,
+        comes: impl Iterator<Item = &'a str>,
+    ) -> Result<(), Refusal> {
+        if !self.files.ignores_case() {
+            return Ok(());
+        }
+        check_case_collision(name, self.topics.values().map(|object| object.topic_name()).chain(comes))
+    }
+
+    /// Creates or updates a KafkaTopic, and sets one annotation on it.
+    pub fn put_topic_spec(
+        &mut self,
+        object_name: &str,
+        spec: KafkaTopicSpec,
+        (key, value): (&str, String),
+    ) -> Result<(), FileError> {
+        let old = self.topics.get(object_name).map(Arc::as_ref);
+        let mut object = old.cloned().unwrap_or_else(|| new_topic(object_name, spec.clone(), Uuid::new_v4()));
+        object.metadata.generation =
+            object.metadata.generation.map(|generation| generation + i64::from(object.spec != spec));
+        object.metadata.annotations.get_or_insert_default().insert(key.to_owned(), value);
+        object.spec = spec;
+        if old == Some(&object) { Ok(()) } else { self.put_topic(object) }
+    }
+
+    /// Writes a KafkaTopic.
+    pub(super) fn put_topic(&mut self, object: KafkaTopic) -> Result<(), FileError> {
+        self.files.put_editable(TOPICS, &object.metadata.name.clone().unwrap_or_default(), &object)?;
+        self.publish_topic(Arc::new(object));
+        Ok(())
+    }
+
+    /// Edits a topic's KafkaTopic. [`Store::decide`] acts on the change.
+    pub fn edit(
+        &mut self,
+        topic: &str,
+        change: impl FnOnce(&mut KafkaTopic) -> Result<(), Refusal>,
+    ) -> Result<(), Refusal> {
+        let object = self.topics.values().find(|object| object.topic_name() == topic).ok_or_else(|| {
+            Refusal::new(ResponseError::UnknownTopicOrPartition, format!("There is no topic '{topic}'."))
+        })?;
+        let mut changed = object.as_ref().clone();
+        change(&mut changed)?;
+        if changed == **object {
+            return Ok(());
+        }
+        let spec_changed = changed.spec != object.spec;
+        changed.metadata.generation =
+            changed.metadata.generation.map(|generation| generation + i64::from(spec_changed));
+        Ok(self.put_topic(changed)?)
+    }
+
+    /// Assigns the topic with this id to a mirror.
+    pub fn give_to_mirror(&mut self, id: Uuid, mirrored: &Mirrored) -> Result<(), Refusal> {
+        let object = self.topics.values().find(|object| object.topic_id() == Some(id));
+        let missing =
+            || Refusal::new(ResponseError::UnknownTopicId, format!("There is no topic of id {id}."));
+        let mut object = object.ok_or_else(missing)?.as_ref().clone();
+        object.metadata.annotations.get_or_insert_default().extend(mirrored.annotations());
+        Ok(self.put_topic(object)?)
+    }
+
+    /// Permanently deletes the topic with this id, if it exists. This removes the KafkaTopic, and the next
+    /// [`Store::decide`] records that the topic's partitions are deleted.
+    pub fn delete(&mut self, id: Uuid) -> Result<(), Refusal> {
+        let Some(name) = self.object_name_of(id) else { return Ok(()) };
+        Ok(self.forget(&name)?)
+    }
+
+    /// Deletes the topic with this id, but keeps it restorable (safety rule 12).
+    pub fn soft_delete(&mut self, id: Uuid) -> Result<(), Refusal> {
+        let Some(name) = self.object_name_of(id) else { return Ok(()) };
+        self.remove(&name)?;
+        Ok(())
+    }
+
+    /// Makes the next [`Store::decide`] delete the topic `id` permanently instead of soft-deleting it. `uid`
+    /// identifies the deleted KafkaTopic.
+    pub fn purge(&mut self, id: Uuid, uid: Uuid) {
+        self.purged.0.insert(id, uid);
+        self.publish_purged();
+    }
+
+    /// Clears the list of topics that wait to be deleted permanently. Call this after the controller has
+    /// recorded their deletion.
+    pub(super) fn forget_purged(&mut self) {
+        if !std::mem::take(&mut self.purged.0).is_empty() {
+            self.publish_purged();
+        }
+    }
+
+    fn publish_purged(&mut self) {
+        for (id, (_, broker)) in &self.brokers {
+            let broker = Broker { deleted_for_good: self.purged.clone(), ..broker.clone() };
+            self.controller.apply_broker(*id, Some(broker));
+        }
+    }
+
+    fn object_name_of(&self, id: Uuid) -> Option<String> {
+        self.topics.iter().find(|(_, object)| object.topic_id() == Some(id)).map(|(name, _)| name.clone())
+    }
+
+    /// Deletes a topic permanently.
+    pub(super) fn forget(&mut self, object_name: &str) -> Result<(), FileError> {
+        if let Some(object) = self.remove(object_name)?
+            && let Some((id, uid)) = object.topic_id().zip(object.own_id())
+        {
+            self.purge(id, uid);
+        }
+        Ok(())
+    }
+
+    fn remove(&mut self, object_name: &str) -> Result<Option<Arc<KafkaTopic>>, FileError> {
+        self.files.remove(TOPICS, object_name)?;
+        let removed = self.topics.remove(object_name);
+        if let Some(object) = &removed {
+            self.controller.remove_topic(object_name, Removal::Seen);
+            self.assembler.remove_topic(object);
+        }
+        Ok(removed)
+    }
+
+    pub(super) fn publish_topic(&mut self, object: Arc<KafkaTopic>) {
+        self.assembler.apply_topic_expecting(&object, 0);
+        self.controller.apply_topic(object.clone());
+        self.topics.insert(object.metadata.name.clone().unwrap_or_default(), object);
+    }
+}
+
+/// Creates a KafkaTopic with a uid and creation time, as the API server would.
+pub(super) fn new_topic(object_name: &str, spec: KafkaTopicSpec, id: Uuid) -> KafkaTopic {
+    let mut object = KafkaTopic::new(object_name, spec);
+    object.metadata.uid = Some(id.to_string());
+    object.metadata.creation_timestamp = Some(Time(Timestamp::now()));
+    object.metadata.generation = Some(1);
+    object
+}

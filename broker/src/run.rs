@@ -66,9 +66,6 @@ pub fn run(cli: Cli) -> Result<(), String> {
     if let Some(files) = getrlimit(Resource::Nofile).current {
         milena_storage::limit_open_files(usize::try_from(files / LOG_FILES_DIVISOR).unwrap_or(usize::MAX));
     }
-    if cli.archive.object_storage.is_some() {
-        milena_control::cluster::Features::announce_object_storage();
-    }
     // `--memory-limit` does not apply here, because it does not limit the page cache.
     if let Some(bytes) = milena_system::available_memory() {
         milena_storage::limit_read_ahead(bytes);

@@ -10,9 +10,7 @@ use kafka_protocol::{
     },
     protocol::StrBytes,
 };
-use milena_control::cluster::{
-    CHECKED_TIMESTAMPS, Features, ISR_RELAY, LOG_REPAIR, NEARBY_READS, WITHDRAWAL,
-};
+use milena_control::cluster::{CHECKED_TIMESTAMPS, ISR_RELAY, LOG_REPAIR, NEARBY_READS, WITHDRAWAL};
 use milena_mirror_io::coordinators::CoordinatorProxy;
 use milena_protocol::{messages::ApiVersionsRequest, response_frame};
 
@@ -63,7 +61,7 @@ pub async fn handle(call: &Call, request: ApiVersionsRequest) -> ApiVersionsResp
     if is_misrouted(call, &request) {
         return ApiVersionsResponse::default().with_error_code(ResponseError::RebootstrapRequired.code());
     }
-    let own = Features::own();
+    let own = call.node.supported_features();
     let visible = own
         .iter()
         .filter(|(name, _)| call.head.api_version >= KNOWS_LEVEL_0 && !UNLISTED_FEATURES.contains(name));

@@ -28,10 +28,7 @@ use kafka_protocol::{
 };
 use milena_auth::acl::{AclOperation, AclResourceType, CLUSTER_NAME};
 use milena_config::{BrokerConfig, Layers, MinInSync, Values};
-use milena_control::{
-    Refusal,
-    cluster::{Features, OBJECT_STORAGE},
-};
+use milena_control::Refusal;
 use milena_coordinators_io::{Coordinators, share::Queues};
 use milena_crds::{
     partition::PartitionState,
@@ -42,6 +39,7 @@ use milena_crds::{
     },
 };
 use milena_node::auth::authorization::unauthorized;
+use milena_node::node::Node;
 
 use super::{Call, broker_identity, broker_loggers, memory::ENTRY_BYTES};
 
@@ -198,7 +196,7 @@ fn describe(
             if peer_cluster::is_requested(resource) {
                 return Ok(peer_cluster::describe(call, &view.image, topic));
             }
-            Ok(topic_settings(&call.node.config(), &topic.config, &topic.partitions))
+            Ok(topic_settings(&call.node, &topic.config, &topic.partitions))
         }
         BROKER => {
             check_broker_name(call, name)?;
@@ -236,14 +234,15 @@ pub fn check_broker_name(call: &Call, name: &str) -> Result<(), Refusal> {
 /// Describes the config of a topic whose topic-level overrides are `own`. Config keys that are specific to
 /// Milena are listed only if they are set, except that a broker with a bucket always lists the transport.
 pub fn topic_settings(
-    broker: &BrokerConfig,
+    node: &Node,
     own: &Config,
     partitions: &[Option<PartitionState>],
 ) -> Vec<DescribeConfigsResourceResult> {
+    let broker = &*node.config();
     let layers = broker.layers.sorted();
     let min_in_sync = MinInSync::resolve(broker, own);
     let min_in_sync = partitions.iter().flatten().map(|state| min_in_sync.of(state)).min();
-    let has_bucket = Features::own().level(OBJECT_STORAGE) > 0;
+    let has_bucket = node.object_storage.get().is_some();
     let is_relevant =
         |name: &str| own.contains_key(name) || (has_bucket && name == "milena.replication.transport");
     TOPIC_SETTINGS

@@ -9,7 +9,7 @@ use kafka_protocol::{
     },
     protocol::StrBytes,
 };
-use milena_control::{ConfigChanges, Refusal, cluster::Features};
+use milena_control::{ConfigChanges, Refusal};
 use milena_node::node::Node;
 
 use super::{
@@ -65,7 +65,7 @@ fn setting_for(node: &Node, update: &FeatureUpdateKey) -> Result<Option<(String,
             )),
         };
     }
-    let (level, highest) = (node.feature_level(name), Features::own().level(name));
+    let (level, highest) = (node.feature_level(name), node.supported_features().level(name));
     if highest == 0 {
         return Err(format!("this cluster has no feature {name}; omit it from the request"));
     }

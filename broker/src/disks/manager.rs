@@ -93,7 +93,7 @@ impl Manager {
         }
         let (interrupted, housekeeping) = (interrupted_moves(&dirs), Housekeeping::begin(&node));
         Manager {
-            header_trust: HeaderTrust::load(&dirs),
+            header_trust: HeaderTrust::load(&node),
             node,
             peers,
             coordinators,
@@ -306,7 +306,7 @@ impl Manager {
             true => image.topics.values().cloned().collect(),
             false => view.image.differences(image).0,
         };
-        self.header_trust.update(&self.dirs, image);
+        self.header_trust.update(&self.node, image);
         self.drop_deleted(image);
         self.close_soft_deleted(image);
         for topic in changed.iter().filter(|_| !image.from_memory) {

@@ -206,7 +206,7 @@ mod tests {
         let address = "127.0.0.1:9092".parse().unwrap();
         let older = || "group.version=1".parse().unwrap();
         for (features, is_chosen, sent_to) in
-            [(Features::own(), false, Some(1)), (older(), false, None), (older(), true, Some(1))]
+            [(Features::supported(false), false, Some(1)), (older(), false, None), (older(), true, Some(1))]
         {
             let mut view = View::default();
             let follower = BrokerInfo { rack: Some("b".into()), features, ..broker_info(true) };

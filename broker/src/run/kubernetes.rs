@@ -15,7 +15,7 @@ use std::{
 
 use futures::future::OptionFuture;
 use milena_config::{BrokerConfig, Values};
-use milena_control::ControlPlane as _;
+use milena_control::{ControlPlane as _, cluster::Features};
 use milena_control_kubernetes::{BrokerIdentity, Kubernetes, StartError};
 use milena_crds::names;
 use milena_kubeclient::{Access, REQUEST_TIMEOUT};
@@ -60,7 +60,10 @@ const TERMINATION_DELAY: Duration = Duration::from_millis(1500);
 pub async fn run(mut cli: Cli) -> Result<(), String> {
     listen_on_both_families(&mut cli);
     let mut signals = StopSignals::install()?;
-    let place = BrokerIdentity::from_args(&cli.kubernetes)?;
+    let place = BrokerIdentity::from_args(
+        &cli.kubernetes,
+        Features::supported(cli.archive.object_storage.is_some()),
+    )?;
     let (file, given) = read_settings(&cli)?;
     let probes = Arc::new(Probes {
         cluster: format!("{}/{}", place.namespace, place.cluster),

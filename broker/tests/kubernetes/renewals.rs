@@ -11,6 +11,7 @@ use kube::{
 };
 use milena_cluster_protocol::introduction::members;
 use milena_control::ControlPlane as _;
+use milena_control::cluster::Features;
 use milena_control_kubernetes::{BrokerIdentity, Kubernetes};
 use milena_crds::{KafkaCluster, KafkaPartitions, KafkaPartitionsSpec, names};
 use milena_storage::{LogDirs, Owner};
@@ -39,6 +40,7 @@ impl Scene {
             broker: id,
             pod_ip: Some("127.0.0.1".into()),
             rack: None,
+            features: Features::supported(false),
         };
         let access = self.plane.access.clone();
         (Kubernetes::start(place, GENERATION, &dirs, names::INTERNAL_PORT, access).await.unwrap(), dirs)

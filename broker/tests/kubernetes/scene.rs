@@ -7,6 +7,7 @@ use kube::{
     Api, Resource, ResourceExt as _,
     api::{ObjectMeta, Patch, PatchParams, PostParams},
 };
+use milena_control::cluster::Features;
 use milena_control::{ControlPlane as _, NewTopic, cluster::ClusterImage};
 use milena_control_kubernetes::{BrokerIdentity, Kubernetes};
 use milena_crds::{
@@ -72,6 +73,7 @@ impl Scene {
             broker: 0,
             pod_ip: Some("10.0.0.7".into()),
             rack: Some("a".into()),
+            features: Features::supported(false),
         };
         let port = names::INTERNAL_PORT;
         let start = Kubernetes::start(place, GENERATION, &self.dirs, port, self.plane.access.clone());

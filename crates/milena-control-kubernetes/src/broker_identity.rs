@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, net::SocketAddr, path::PathBuf};
 
-use milena_control::cluster::Features;
+use milena_control::cluster::{CHECKED_TIMESTAMPS, Features};
 use milena_crds::{
     names,
     partition::{Generation, Offline},
@@ -56,6 +56,8 @@ pub struct BrokerIdentity {
     pub pod_ip: Option<String>,
     /// Failure domain (`broker.rack`), if any.
     pub rack: Option<String>,
+    /// The features with which the broker starts.
+    pub features: Features,
 }
 
 impl BrokerIdentity {
@@ -63,7 +65,7 @@ impl BrokerIdentity {
     ///
     /// # Errors
     /// A variable is missing or invalid. The message names it.
-    pub fn from_args(args: &KubernetesArgs) -> Result<BrokerIdentity, String> {
+    pub fn from_args(args: &KubernetesArgs, features: Features) -> Result<BrokerIdentity, String> {
         let given = |value: &Option<String>| value.clone().filter(|text| !text.is_empty());
         let needed = |value: &Option<String>, variable: &str| {
             given(value).ok_or_else(|| {
@@ -86,6 +88,7 @@ impl BrokerIdentity {
             broker,
             pod_ip: given(&args.pod_ip),
             rack: given(&args.rack),
+            features,
         })
     }
 
@@ -108,6 +111,10 @@ impl BrokerIdentity {
         report: &LeaseReport,
     ) -> [(&'static str, Option<String>); 14] {
         let named = |partitions: &Offline| (!partitions.is_empty()).then(|| partitions.to_string());
+        let mut features = self.features.clone();
+        if report.has_unchecked_timestamps {
+            features.remove(CHECKED_TIMESTAMPS);
+        }
         let for_good = &report.deleted_for_good;
         [
             (names::ENDPOINT, Some(format!("{}:{}", self.host(), names::KAFKA_PORT))),
@@ -115,7 +122,7 @@ impl BrokerIdentity {
             (names::RACK, self.rack.clone()),
             (names::LOG_GENERATION, Some(generation.to_string())),
             (names::BROKER_VERSION, Some(env!("CARGO_PKG_VERSION").to_owned())),
-            (names::FEATURES, Some(Features::own().to_string())),
+            (names::FEATURES, Some(features.to_string())),
             (names::INTERNAL_VERSION, Some(milena_cluster_protocol::VERSION.to_string())),
             (names::DRAINING, (report.phase != Phase::Serving).then(|| "true".to_owned())),
             (names::OFFLINE_PARTITIONS, named(&report.offline)),
@@ -144,16 +151,22 @@ mod tests {
 
     #[test]
     fn a_pod_has_its_number_in_its_name() {
-        let place = BrokerIdentity::from_args(&args("demo-12")).unwrap();
+        let place = BrokerIdentity::from_args(&args("demo-12"), Features::default()).unwrap();
         assert_eq!((place.broker, place.rack.as_deref()), (12, None));
         assert_eq!(place.host(), "demo-broker-12.kafka.svc");
     }
 
     #[test]
     fn errors_name_the_missing_or_invalid_variable() {
-        assert!(BrokerIdentity::from_args(&args("other-1")).unwrap_err().contains("other-1"));
-        assert!(BrokerIdentity::from_args(&args("demo-01")).is_err());
+        assert!(
+            BrokerIdentity::from_args(&args("other-1"), Features::default()).unwrap_err().contains("other-1")
+        );
+        assert!(BrokerIdentity::from_args(&args("demo-01"), Features::default()).is_err());
         let missing_uid = KubernetesArgs { pod_name: None, ..args("demo-0") };
-        assert!(BrokerIdentity::from_args(&missing_uid).unwrap_err().contains("MILENA_POD_NAME"));
+        assert!(
+            BrokerIdentity::from_args(&missing_uid, Features::default())
+                .unwrap_err()
+                .contains("MILENA_POD_NAME")
+        );
     }
 }

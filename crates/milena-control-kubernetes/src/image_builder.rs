@@ -14,7 +14,7 @@ use milena_cluster_protocol::{Endpoint, introduction::members, read_operator};
 use milena_control::{
     Lineage,
     assembler::Assembler,
-    cluster::{BrokerInfo, ClusterImage, Features, Settings},
+    cluster::{BrokerInfo, ClusterImage, Settings},
 };
 use milena_controller::{
     Liveness,
@@ -500,7 +500,7 @@ impl ImageBuilder {
             rack: self.place.rack.as_deref().map(Arc::from).or_else(zone),
             alive: true,
             offline: reported.map(|reported| reported.offline.clone()).unwrap_or_default(),
-            features: Features::own(),
+            features: self.place.features.clone(),
             internal: Some(self.endpoint),
             operator: reported.and_then(|reported| reported.operator),
         }

@@ -191,6 +191,11 @@ impl Registration {
         });
     }
 
+    /// Reports in the Lease that this broker may hold batches with unchecked timestamps.
+    pub fn report_unchecked_timestamps(&self) {
+        self.report.send_if_modified(|report| !std::mem::replace(&mut report.has_unchecked_timestamps, true));
+    }
+
     /// Reports this broker's damaged records in the Lease.
     pub fn report_damage(&self, damage: Option<String>) {
         self.report

@@ -500,6 +500,10 @@ impl ControlPlane for Kubernetes {
         self.registration.delete_for_good(topic, uid);
     }
 
+    fn report_unchecked_timestamps(&self, _broker: i32) {
+        self.registration.report_unchecked_timestamps();
+    }
+
     fn report_damage(&self, damage: Option<String>) {
         self.registration.report_damage(damage);
     }

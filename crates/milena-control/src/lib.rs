@@ -189,6 +189,10 @@ pub trait ControlPlane: Send + Sync {
         self.report_object_storage(state);
     }
 
+    /// Reports that a broker may hold batches with unchecked timestamps, which removes
+    /// [`cluster::CHECKED_TIMESTAMPS`] from its features.
+    fn report_unchecked_timestamps(&self, broker: i32);
+
     /// Reports this broker's damaged records to the operator, as `Reason: message`.
     fn report_damage(&self, _damage: Option<String>) {}
 

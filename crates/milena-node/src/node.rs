@@ -19,7 +19,7 @@ use arc_swap::{ArcSwap, ArcSwapOption, Guard};
 use milena_config::BrokerConfig;
 use milena_control::{
     ControlPlane,
-    cluster::{ClusterImage, SHARE_VERSION, STREAMS_VERSION, Settings},
+    cluster::{ClusterImage, Features, SHARE_VERSION, STREAMS_VERSION, Settings},
 };
 use milena_crds::partition::{Generation, PartitionState};
 use milena_net::{ConnectedClients, Limits};
@@ -149,6 +149,11 @@ impl Node {
     /// Returns the current config.
     pub fn config(&self) -> Arc<BrokerConfig> {
         self.config.load_full()
+    }
+
+    /// Returns the features that this broker supports, whatever the other brokers support.
+    pub fn supported_features(&self) -> Features {
+        Features::supported(self.object_storage.get().is_some())
     }
 
     /// Returns the feature level that clients may use: the lowest among all brokers, capped by the config.

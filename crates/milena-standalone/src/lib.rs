@@ -25,7 +25,7 @@ use k8s_openapi::jiff::Timestamp;
 use kafka_protocol::ResponseError;
 use milena_control::{
     ConfigChanges, ControlPlane, IsrChange, Mirrored, NewTopic, OutcomeCallback, Refusal,
-    cluster::{BrokerInfo, ClusterImage, Entity},
+    cluster::{BrokerInfo, CHECKED_TIMESTAMPS, ClusterImage, Entity},
     listeners::WantedListeners,
     mirrors::without_secrets,
     partition_requests,
@@ -71,12 +71,13 @@ pub struct Standalone {
 }
 
 impl Standalone {
-    /// Loads the cluster from `files`, or creates one with this `id` if there is none.
+    /// Loads the cluster from `files`, or creates one with this `id` if there is none. `has_bucket` is
+    /// whether its brokers have object storage.
     ///
     /// # Errors
     /// An object cannot be read or written.
-    pub fn open(files: ObjectFiles, id: Uuid) -> Result<Standalone, FileError> {
-        let store = Store::load(files, id)?;
+    pub fn open(files: ObjectFiles, id: Uuid, has_bucket: bool) -> Result<Standalone, FileError> {
+        let store = Store::load(files, id, has_bucket)?;
         let images = watch::Sender::new(store.image());
         Ok(Standalone {
             store: Mutex::new(store),
@@ -548,6 +549,12 @@ impl ControlPlane for Standalone {
         if let Err(error) = decided {
             warn!(broker, %error, "cannot move leadership of offline partitions; retrying at the next change");
         }
+    }
+
+    fn report_unchecked_timestamps(&self, broker: i32) {
+        let mut store = self.store.lock();
+        store.remove_feature(broker, CHECKED_TIMESTAMPS);
+        self.images.send_replace(store.image());
     }
 
     fn delete_topic(&self, id: Uuid) -> BoxFuture<'_, Result<(), Refusal>> {

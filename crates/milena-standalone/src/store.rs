@@ -17,7 +17,7 @@ use kafka_protocol::ResponseError;
 use milena_control::{
     ConfigChanges, IsrChange, Refusal,
     assembler::Assembler,
-    cluster::{BrokerInfo, ClusterImage, Entity, Features, OBJECT_STORAGE, Settings},
+    cluster::{BrokerInfo, ClusterImage, Entity, Settings},
 };
 use milena_controller::{Broker, ChunkWrite, Cluster, Controller, HandledAnnotation, Liveness, Note, Plan};
 use milena_crds::{
@@ -87,6 +87,8 @@ pub struct Store {
     broker_ids: BTreeSet<i32>,
     /// Whether this process created the KafkaCluster.
     fresh: bool,
+    /// Whether the brokers have object storage.
+    has_bucket: bool,
     kafka_position: Option<String>,
     /// Startup config of all brokers.
     started: Config,
@@ -108,7 +110,7 @@ pub struct Store {
 
 impl Store {
     /// Loads all stored objects from `files`. If there is no KafkaCluster, creates one with this `id`.
-    pub fn load(files: ObjectFiles, id: Uuid) -> Result<Store, FileError> {
+    pub fn load(files: ObjectFiles, id: Uuid, has_bucket: bool) -> Result<Store, FileError> {
         let empty = Settings::default();
         let (cluster, fresh) = match files.load_editable::<KafkaCluster>(CLUSTERS, &empty)?.pop() {
             Some(cluster) => (cluster, false),
@@ -124,6 +126,7 @@ impl Store {
             epochs: records.iter().map(|record| (record.broker, record.epoch)).collect(),
             broker_ids: BTreeSet::new(),
             fresh,
+            has_bucket,
             kafka_position: files.load::<KafkaRecord>(KAFKA)?.pop().map(|record| record.position),
             started: cluster.spec.config.clone(),
             settings: files
@@ -279,6 +282,14 @@ impl Store {
             let offline = Offline::These(offline);
             let info = BrokerInfo { offline: Arc::new(offline.clone()), ..info };
             self.set_broker(id, info, Broker { offline, ..broker });
+        }
+    }
+
+    /// Removes a feature from those that a broker declares.
+    pub fn remove_feature(&mut self, id: i32, name: &str) {
+        if let Some((mut info, broker)) = self.brokers.get(&id).cloned() {
+            info.features.remove(name);
+            self.set_broker(id, info, broker);
         }
     }
 
@@ -464,7 +475,7 @@ impl Store {
             first_broker,
             restored: None,
             names_ids: false,
-            has_bucket: Features::own().level(OBJECT_STORAGE) > 0,
+            has_bucket: self.has_bucket,
             usual,
             ..Cluster::from(&self.cluster)
         };

@@ -10,5 +10,5 @@ use crate::{Standalone, files::ObjectFiles};
 /// Opens a control plane whose state is in `folder`.
 pub fn cluster(folder: &Path) -> Arc<Standalone> {
     let objects = ObjectFiles::open(folder.join("objects")).unwrap();
-    Arc::new(Standalone::open(objects, Uuid::max()).unwrap())
+    Arc::new(Standalone::open(objects, Uuid::max(), false).unwrap())
 }

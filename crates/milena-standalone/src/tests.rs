@@ -16,7 +16,8 @@ fn open(dir: &std::path::Path) -> Standalone {
 
 /// Opens a cluster that wants `brokers` brokers, of which the first two have registered.
 fn open_of(dir: &std::path::Path, brokers: i32) -> Standalone {
-    let standalone = Standalone::open(ObjectFiles::open(dir.to_owned()).unwrap(), Uuid::max()).unwrap();
+    let standalone =
+        Standalone::open(ObjectFiles::open(dir.to_owned()).unwrap(), Uuid::max(), false).unwrap();
     standalone.set_brokers(brokers, Config::new()).unwrap();
     for id in 0..2 {
         let info = BrokerInfo {
@@ -77,7 +78,7 @@ async fn settled_brokers_are_persisted() {
         |standalone: &Standalone| standalone.cluster().status.and_then(|status| status.settled_brokers);
     assert_eq!(settled(&open(dir.path())), Some(vec![0, 1]));
     let files = ObjectFiles::open(dir.path().to_owned()).unwrap();
-    let more = Standalone::open(files, Uuid::max()).unwrap();
+    let more = Standalone::open(files, Uuid::max(), false).unwrap();
     more.set_brokers(3, Config::new()).unwrap();
     more.decide().unwrap();
     assert_eq!(settled(&more), Some(vec![0, 1]), "the third joins once it is there");
@@ -86,7 +87,7 @@ async fn settled_brokers_are_persisted() {
 #[tokio::test(flavor = "multi_thread")]
 async fn brokers_of_the_first_start_do_not_count_as_added() {
     let dir = tempfile::tempdir().unwrap();
-    Standalone::open(ObjectFiles::open(dir.path().to_owned()).unwrap(), Uuid::max())
+    Standalone::open(ObjectFiles::open(dir.path().to_owned()).unwrap(), Uuid::max(), false)
         .unwrap()
         .decide()
         .unwrap();
@@ -212,7 +213,7 @@ fn applying_twice_changes_nothing() {
     std::fs::write(&file, text).unwrap();
     let manifests: Vec<Manifest> = manifest::read(&file).unwrap();
     let standalone =
-        Standalone::open(ObjectFiles::open(dir.path().join("cluster")).unwrap(), Uuid::max()).unwrap();
+        Standalone::open(ObjectFiles::open(dir.path().join("cluster")).unwrap(), Uuid::max(), false).unwrap();
     assert_eq!(
         standalone.apply(&manifests).unwrap(),
         ["kafkacluster/demo created", "kafkatopic/sample created"]
@@ -252,7 +253,7 @@ fn existing_log_directories_are_adopted() {
     let me = Member { broker: 7, generation: Generation { disk: 7, unclean_starts: 0 } };
     let start = |expected: bool| {
         let files = ObjectFiles::open(folder.path().join("objects")).unwrap();
-        let standalone = Standalone::open(files, Uuid::max()).unwrap();
+        let standalone = Standalone::open(files, Uuid::max(), false).unwrap();
         standalone.set_broker_ids(&[7]);
         let adoption = standalone.look_for_kafka(&dirs).unwrap();
         assert_eq!(adoption.is_some(), expected, "once");
@@ -320,7 +321,7 @@ async fn corrupt_objects_are_loaded_or_rejected_by_file_name() {
             let content = if at == damaged { mutate::mutate(random, unchecked) } else { content.clone() };
             std::fs::write(path, content).unwrap();
         }
-        match Standalone::open(ObjectFiles::open(dir.path().to_owned()).unwrap(), Uuid::max()) {
+        match Standalone::open(ObjectFiles::open(dir.path().to_owned()).unwrap(), Uuid::max(), false) {
             Ok(standalone) => {
                 let _ = standalone.set_brokers(2, Config::new());
                 let info = BrokerInfo {

@@ -109,7 +109,7 @@ pub fn broker_info(cli: &Cli, number: i32, listener: &Listener, internal: Option
         pod_ip: None,
         alive: true,
         offline: Arc::default(),
-        features: Features::own(),
+        features: Features::supported(cli.archive.object_storage.is_some()),
         internal,
         operator: None,
     }

@@ -52,7 +52,7 @@ impl ClusterData {
         }
         // A killed process leaves this file behind.
         let _ = fs::remove_file(main_path.join(ADDRESSES_FILE));
-        let standalone = Arc::new(open_cluster(main_path, main)?);
+        let standalone = Arc::new(open_cluster(main_path, main, cli.archive.object_storage.is_some())?);
         standalone.set_broker_ids(&[first_id]);
         Ok(ClusterData { main_path: main_path.to_owned(), first_id, first_dirs: first, standalone })
     }
@@ -117,7 +117,7 @@ pub fn reset_witnesses(dirs: &LogDirs, will_replicate: bool) {
     }
 }
 
-fn open_cluster(data_dir: &Path, first: &LogDir) -> Result<Standalone, String> {
+fn open_cluster(data_dir: &Path, first: &LogDir, has_bucket: bool) -> Result<Standalone, String> {
     let id = milena_storage::ids::decode(first.cluster_id()).ok_or_else(|| {
         format!(
             "{}: cluster.id {} is not a valid ID",
@@ -126,5 +126,5 @@ fn open_cluster(data_dir: &Path, first: &LogDir) -> Result<Standalone, String> {
         )
     })?;
     let files = ObjectFiles::open(data_dir.join(OBJECTS)).map_err(|error| error.to_string())?;
-    Standalone::open(files, id).map_err(|error| error.to_string())
+    Standalone::open(files, id, has_bucket).map_err(|error| error.to_string())
 }

@@ -1,6 +1,7 @@
 use k8s_openapi::{
     api::coordination::v1::LeaseSpec, apimachinery::pkg::apis::meta::v1::MicroTime, jiff::Timestamp,
 };
+use milena_control::cluster::Features;
 use milena_crds::{KafkaClusterSpec, KafkaPartitions, KafkaPartitionsSpec, KafkaTopicSpec, KafkaTopicStatus};
 
 use super::*;
@@ -24,6 +25,7 @@ impl Scene {
             broker: 0,
             pod_ip: None,
             rack: None,
+            features: Features::supported(false),
         };
         let builder = ImageBuilder::new(place, endpoint('a'), Arc::default(), Arc::default());
         Scene { builder, now: Instant::ZERO }
@@ -365,7 +367,7 @@ fn a_broker_of_the_first_release_that_takes_over_has_no_key_and_none_of_the_new_
     let notes = [
         (names::INTERNAL_ENDPOINT, endpoint('b').annotation(1)),
         (names::OPERATOR_KEY, milena_cluster_protocol::operator_annotation(endpoint('c').key, 1)),
-        (names::FEATURES, Features::own().to_string()),
+        (names::FEATURES, Features::supported(false).to_string()),
     ];
     reported.annotations_mut().extend(notes.map(|(name, text)| (name.to_owned(), text)));
     let mut seen = |lease: &Lease| {
@@ -376,7 +378,7 @@ fn a_broker_of_the_first_release_that_takes_over_has_no_key_and_none_of_the_new_
         let broker = &image.brokers[&1];
         (broker.internal, broker.operator, broker.features.clone())
     };
-    assert_eq!(seen(&reported), (Some(endpoint('b')), Some(endpoint('c').key), Features::own()));
+    assert_eq!(seen(&reported), (Some(endpoint('b')), Some(endpoint('c').key), Features::supported(false)));
     // Simulate a restart of the broker with an older Milena version, which raises the Lease's broker epoch.
     // That version does not update the newer annotations (endpoint, operator key and features), so their
     // values are stale and must be ignored.

@@ -70,6 +70,8 @@ pub struct LeaseReport {
     pub object_storage: Option<String>,
     /// Whether the problem in `object_storage` keeps this broker from opening its logs.
     pub is_startup_blocked: bool,
+    /// Whether this broker may hold batches with unchecked timestamps.
+    pub has_unchecked_timestamps: bool,
     /// `Reason: message` while logs have damaged records.
     pub damage: Option<String>,
     /// The random tokens with which this broker proves that its cluster owns the bucket prefix (safety rule

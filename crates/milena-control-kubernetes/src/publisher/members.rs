@@ -130,7 +130,7 @@ mod tests {
             rack: Some("a".into()),
             alive: true,
             offline: Arc::default(),
-            features: Features::own(),
+            features: Features::supported(false),
             internal: Some(Endpoint { port: 9099, key: key(digit) }),
             operator: Some(key('f')),
         }
@@ -150,6 +150,7 @@ mod tests {
             broker: 0,
             pod_ip,
             rack: None,
+            features: Features::supported(false),
         })
     }
 

@@ -1,7 +1,7 @@
 //! Registers this broker's address and public key once per incarnation, in an annotation of the
 //! KafkaPartitions object that lists the cluster's members.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use kube::{
     Api, Client,
@@ -19,8 +19,6 @@ use tracing::{debug, info, warn};
 
 use super::super::{MANAGER, broker_identity::BrokerIdentity};
 
-/// Timeout for writing this broker's registration to the API server.
-static WRITE_TIMEOUT: WriteTimeout = WriteTimeout::new(milena_kubeclient::REQUEST_TIMEOUT);
 /// Pause after writing this broker's address and key. It gives the watch time to deliver a successful write,
 /// so that only a failed write is repeated.
 const REGISTRATION_RETRY_DELAY: Duration = Duration::from_millis(500);
@@ -30,6 +28,8 @@ pub struct Registrar {
     api: Api<KafkaPartitions>,
     object: String,
     annotation: String,
+    /// The timeout of a write, which grows while writes are slow.
+    timeout: Arc<WriteTimeout>,
     /// The write in flight, which is aborted on drop.
     under_way: JoinSet<()>,
 }
@@ -41,6 +41,7 @@ impl Registrar {
             api: Api::namespaced(client, &place.namespace),
             object: object_name(&place.cluster),
             annotation: annotation_of(Member::Broker(place.broker)),
+            timeout: Arc::new(WriteTimeout::new(milena_kubeclient::REQUEST_TIMEOUT)),
             under_way: JoinSet::new(),
         }
     }
@@ -51,13 +52,12 @@ impl Registrar {
         if !self.under_way.is_empty() {
             return;
         }
-        let (api, object) = (self.api.clone(), self.object.clone());
+        let (api, object, timeout) = (self.api.clone(), self.object.clone(), self.timeout.clone());
         let patch = json!({ "metadata": { "annotations": { &self.annotation: registration.to_string() } } });
         self.under_way.spawn(async move {
             let parameters =
                 PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
-            match WRITE_TIMEOUT.wait_for(api.patch_metadata(&object, &parameters, &Patch::Merge(patch))).await
-            {
+            match timeout.wait_for(api.patch_metadata(&object, &parameters, &Patch::Merge(patch))).await {
                 Some(Ok(_)) => info!(object, %registration, "registered as a cluster member"),
                 // No warning is needed, because the operator re-creates the KafkaPartitions object that lists
                 // the cluster's members if it is missing.

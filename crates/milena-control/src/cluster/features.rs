@@ -1,12 +1,8 @@
-use std::{
-    fmt,
-    str::FromStr,
-    sync::atomic::{AtomicBool, Ordering},
-};
+use std::{fmt, str::FromStr};
 
 /// The features of this version with their highest levels, under Kafka's names. Clients may use a feature
 /// only once every broker supports it.
-const OWN: &[(&str, i16)] = &[
+const SUPPORTED: &[(&str, i16)] = &[
     ("group.version", 1),
     (SHARE_VERSION, 2),
     (STREAMS_VERSION, 1),
@@ -15,6 +11,7 @@ const OWN: &[(&str, i16)] = &[
     (LOG_REPAIR, 1),
     (WITHDRAWAL, 1),
     (ISR_RELAY, 1),
+    (CHECKED_TIMESTAMPS, 1),
 ];
 
 /// Enables share groups at level 1, and their dead-letter topics at level 2.
@@ -34,7 +31,6 @@ pub const LOG_REPAIR: &str = "milena.log.repair.version";
 /// The feature that a broker declares while all of its batch headers have a checked maximum timestamp. It is not
 /// listed in ApiVersions responses.
 pub const CHECKED_TIMESTAMPS: &str = "milena.checked.timestamps.version";
-static HAS_CHECKED_TIMESTAMPS: AtomicBool = AtomicBool::new(true);
 
 /// The feature that a broker declares if it can read from its cluster's object storage bucket.
 ///
@@ -46,7 +42,6 @@ static HAS_CHECKED_TIMESTAMPS: AtomicBool = AtomicBool::new(true);
 /// - Level 4: the broker also saves slow partitions in packs for restore points.
 /// - Level 5: the broker also reads manifests and restore points that have pages.
 pub const OBJECT_STORAGE: &str = "milena.object.storage.version";
-static HAS_OBJECT_STORAGE: AtomicBool = AtomicBool::new(false);
 
 /// The feature that a broker declares if it hides withdrawn brokers from clients. It is not listed in ApiVersions
 /// responses.
@@ -77,23 +72,15 @@ impl super::BrokerInfo {
 pub struct Features(Vec<(String, i16)>);
 
 impl Features {
-    /// Returns the features of this broker.
-    pub fn own() -> Features {
-        let bucket = HAS_OBJECT_STORAGE.load(Ordering::Relaxed).then_some(&(OBJECT_STORAGE, 5));
-        let timestamps = HAS_CHECKED_TIMESTAMPS.load(Ordering::Relaxed).then_some(&(CHECKED_TIMESTAMPS, 1));
-        let all = OWN.iter().chain(timestamps).chain(bucket);
+    /// Returns the features with which a broker of this release starts.
+    pub fn supported(has_bucket: bool) -> Features {
+        let all = SUPPORTED.iter().chain(has_bucket.then_some(&(OBJECT_STORAGE, 5)));
         Features(all.map(|(name, level)| ((*name).to_owned(), *level)).collect())
     }
 
-    /// Records that object storage is configured, which adds [`OBJECT_STORAGE`] to the features of all
-    /// brokers in this process. Call it before they publish their features.
-    pub fn announce_object_storage() {
-        HAS_OBJECT_STORAGE.store(true, Ordering::Relaxed);
-    }
-
-    /// Removes [`CHECKED_TIMESTAMPS`] from the features of all brokers in this process.
-    pub fn withdraw_checked_timestamps() {
-        HAS_CHECKED_TIMESTAMPS.store(false, Ordering::Relaxed);
+    /// Removes a feature.
+    pub fn remove(&mut self, name: &str) {
+        self.0.retain(|(known, _)| known != name);
     }
 
     /// Returns the level of a feature, or 0 if it is not supported.
@@ -153,6 +140,20 @@ mod tests {
         assert_eq!(Features::common([&older, &newer].into_iter()), older);
         assert_eq!(Features::common([&older, &Features::default()].into_iter()), Features::default());
         assert_eq!(Features::common(std::iter::empty()), Features::default());
+    }
+
+    #[test]
+    fn published_features_keep_their_text() {
+        let always = "group.version=1,share.version=2,streams.version=1,transaction.version=2,\
+            milena.nearby.reads.version=1,milena.log.repair.version=1,milena.withdrawal.version=1,\
+            milena.isr.relay.version=1";
+        assert_eq!(
+            Features::supported(false).to_string(),
+            format!("{always},milena.checked.timestamps.version=1")
+        );
+        let mut features = Features::supported(true);
+        features.remove(super::CHECKED_TIMESTAMPS);
+        assert_eq!(features.to_string(), format!("{always},milena.object.storage.version=5"));
     }
 
     #[test]

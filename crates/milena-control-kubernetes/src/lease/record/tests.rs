@@ -1,3 +1,4 @@
+use milena_control::cluster::Features;
 use milena_crds::names;
 
 use super::*;
@@ -11,6 +12,7 @@ fn life(identity: &str) -> Incarnation {
             broker: 1,
             pod_ip: Some("10.0.0.7".into()),
             rack: None,
+            features: Features::supported(false),
         },
         generation: Generation { disk: 0x9f2c_41d7, unclean_starts: 2 },
         identity: identity.into(),

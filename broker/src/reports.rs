@@ -175,7 +175,7 @@ fn newest_known_state(
     if request.refuse && !view.image.held.contains(key) {
         return None;
     }
-    let remembered = node.control.remembered(key);
+    let remembered = node.control.last_known_state(key);
     let partition = view.hosted.partition(key.topic_id, key.partition);
     let acted_on = partition.map(|partition| partition.state().as_ref().clone());
     let states = remembered.into_iter().chain(acted_on);

@@ -16,7 +16,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use milena_control::ControlPlane;
+use milena_control::MetadataSource;
 use milena_net::{Listener, LogLimiter};
 use milena_node::{
     advertised::Advertised,
@@ -57,7 +57,7 @@ struct Shared {
     buffers: Arc<MemoryPool>,
     /// Rate limiter for the warning that a connection was closed because `buffers` is full.
     refusals: LogLimiter,
-    control: Arc<dyn ControlPlane>,
+    control: Arc<dyn MetadataSource>,
     serving: Serving,
     started: Instant,
     connections: AtomicU64,
@@ -69,7 +69,7 @@ struct Shared {
 /// Serves clients for as long as the process lives.
 pub async fn serve(
     listener: Listener,
-    control: Arc<dyn ControlPlane>,
+    control: Arc<dyn MetadataSource>,
     advertised: Advertised,
     serving: Serving,
 ) {

@@ -9,7 +9,10 @@ use std::{
 
 use milena_archive_io::tiering::attach_bucket;
 use milena_config::{BrokerConfig, TopicConfig};
-use milena_control::cluster::{ClusterImage, Topic};
+use milena_control::{
+    BrokerReport,
+    cluster::{ClusterImage, Topic},
+};
 use milena_coordinators_io::{self, Coordinators};
 use milena_crds::partition::{Member, PartitionKey};
 use milena_node::node::{Node, generation};
@@ -218,7 +221,7 @@ impl Manager {
         unserved.extend(self.node.view().hosted.unserved());
         if unserved != self.reported_unserved {
             self.reported_unserved.clone_from(&unserved);
-            self.node.control.cannot_serve(self.node.id, unserved);
+            self.node.report(BrokerReport::OfflinePartitions(unserved));
         }
     }
 
@@ -327,7 +330,7 @@ impl Manager {
         let hidden = || self.hidden.values().filter_map(|topic| topic.open.values().next());
         let is_in_use = |name: &str| image.topic(name).is_some() || hidden().any(|one| *one.topic == *name);
         reject_case_collisions(&self.dirs, &mut openings, is_in_use);
-        let led_before = |key: &PartitionKey| self.node.control.led_before(key);
+        let led_before = |key: &PartitionKey| self.node.control.last_led_epoch(key);
         let may_have_closed_logs =
             |id: Uuid| self.closed_topics.as_ref().is_none_or(|closed_topics| closed_topics.contains(&id));
         let give_bucket = &|topic: &Topic, replica, is_new| attach_bucket(&self.node, topic, replica, is_new);
@@ -475,8 +478,8 @@ impl Manager {
             .chain(self.hidden.values().flat_map(|topic| topic.open.values()))
             .cloned()
             .collect();
-        let is_remembered = self.node.control.is_remembered();
-        if !is_remembered {
+        let is_metadata_saved = self.node.control.is_metadata_saved();
+        if !is_metadata_saved {
             error!(
                 "unclean shutdown: the latest partition states could not be saved to disk; the next start \
                  will recover all logs"
@@ -484,7 +487,7 @@ impl Manager {
         }
         self.housekeeping.raise_last_mark(&self.dirs);
         for dir in self.dirs.in_service() {
-            let closed = self.housekeeping.close(dir, &all).and_then(|()| match is_remembered {
+            let closed = self.housekeeping.close(dir, &all).and_then(|()| match is_metadata_saved {
                 true => dir.mark_clean_shutdown(self.node.epoch()),
                 false => Ok(()),
             });

@@ -6,7 +6,10 @@ use std::{
     sync::Arc,
 };
 
-use milena_control::cluster::{ClusterImage, Topic};
+use milena_control::{
+    BrokerReport,
+    cluster::{ClusterImage, Topic},
+};
 use milena_coordinators::transactions::{Marker, Producer};
 use milena_coordinators_io::{Coordinators, Orphans};
 use milena_crds::deleted::DeletedTopic;
@@ -201,7 +204,7 @@ pub fn purge_if_low_on_space(dirs: &LogDirs, node: &Node) {
                 directory = %dir.path().display(), topic = topic.name(), topic_id = %id,
                 "low on disk space; permanently deleting the oldest soft-deleted topic"
             );
-            node.control.delete_for_good(id, topic.uid);
+            node.report(BrokerReport::PurgeTopic { topic: id, uid: topic.uid });
         }
     }
 }

@@ -3,7 +3,10 @@
 //! Milena 0.1 stored compressed batches without checking them, and replication carries those to other brokers. So a
 //! broker trusts headers only if it started empty, and every broker that it has seen since trusted them too.
 
-use milena_control::cluster::{CHECKED_TIMESTAMPS, ClusterImage};
+use milena_control::{
+    BrokerReport,
+    cluster::{CHECKED_TIMESTAMPS, ClusterImage},
+};
 use milena_node::node::Node;
 use tracing::warn;
 
@@ -25,7 +28,7 @@ impl HeaderTrust {
 
     fn save(node: &Node, is_trusted: bool) -> HeaderTrust {
         if !is_trusted {
-            node.control.report_unchecked_timestamps(node.id);
+            node.report(BrokerReport::UncheckedTimestamps);
         }
         for error in node.dirs.in_service().filter_map(|dir| dir.set_checked_timestamps(is_trusted).err()) {
             warn!(%error, "cannot update the checked-timestamps marker");

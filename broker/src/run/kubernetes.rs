@@ -15,7 +15,7 @@ use std::{
 
 use futures::future::OptionFuture;
 use milena_config::{BrokerConfig, Values};
-use milena_control::{ControlPlane as _, cluster::Features};
+use milena_control::{MetadataSource as _, cluster::Features};
 use milena_control_kubernetes::{BrokerIdentity, Kubernetes, StartError};
 use milena_crds::names;
 use milena_kubeclient::{Access, REQUEST_TIMEOUT};

@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use milena_control::BrokerReport;
 use milena_node::retention::remove_later;
 use milena_replicas::{Damage, Partition, RepairState, clock};
 use milena_storage::StorageError;
@@ -38,8 +39,7 @@ pub(super) fn run(scrubber: &Scrubber) -> Duration {
         // Followers whose reads have failed wait for this.
         replica.announce_change();
     }
-    let worst = report::conditions(node).into_iter().next();
-    node.control.report_damage(worst.map(|condition| format!("{}: {}", condition.reason, condition.message)));
+    node.report(BrokerReport::Damage(report::problems(node).into_iter().next()));
     match damaged.is_empty() {
         true => MAX_DELAY,
         false => began.elapsed().saturating_mul(RETRY_PAUSE_FACTOR).min(MAX_RETRY_PAUSE),

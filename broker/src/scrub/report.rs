@@ -1,18 +1,19 @@
 //! Describes damage for conditions, `milena health` and `milena topics verify`.
 
 use milena_admin::{DamagedRange, ReplicaIntegrity};
+use milena_control::Problem;
 use milena_node::node::Node;
-use milena_reasons::{BrokerCondition, condition_type::RECORDS_INTACT};
+use milena_reasons::{BrokerCondition, Reason, condition_type::RECORDS_INTACT};
 use milena_replicas::{Damage, Partition, RepairState};
 
 /// Maximum number of damaged ranges that one condition names.
 const MAX_LISTED: usize = 5;
 
-fn reason(damage: &Damage) -> &'static str {
+fn reason(damage: &Damage) -> Reason {
     match damage.state {
-        RepairState::Lost => DamagedRange::NO_GOOD_COPY,
-        RepairState::Blocked(_) | RepairState::Refused => DamagedRange::BLOCKED,
-        _ => DamagedRange::REPAIRING,
+        RepairState::Lost => Reason::NoGoodCopy,
+        RepairState::Blocked(_) | RepairState::Refused => Reason::RepairBlocked,
+        _ => Reason::Repairing,
     }
 }
 
@@ -40,21 +41,31 @@ pub(super) fn describe(replica: &Partition, damage: &Damage) -> String {
 
 /// Returns one condition for each state of the damage on this broker, most severe first.
 pub fn conditions(node: &Node) -> Vec<BrokerCondition> {
+    let condition = |Problem { reason, message }| BrokerCondition {
+        broker: node.id,
+        kind: RECORDS_INTACT.to_owned(),
+        reason: reason.to_string(),
+        message,
+    };
+    problems(node).into_iter().map(condition).collect()
+}
+
+/// Returns one problem for each state of the damage on this broker, most severe first.
+pub(super) fn problems(node: &Node) -> Vec<Problem> {
     let mut all = Vec::new();
     for replica in node.view().hosted.replicas() {
         all.extend(replica.damage().iter().map(|damage| (reason(damage), describe(replica, damage))));
     }
-    all.sort();
-    let condition = |same: &[(&str, String)]| {
+    // The names of the reasons sort by severity.
+    all.sort_by(|one, other| (one.0.as_str(), &one.1).cmp(&(other.0.as_str(), &other.1)));
+    let problem = |same: &[(Reason, String)]| {
         let mut parts: Vec<String> = same.iter().take(MAX_LISTED).map(|(_, text)| text.clone()).collect();
         parts.extend(
             (same.len() > MAX_LISTED).then(|| format!("and {} more ranges", same.len() - MAX_LISTED)),
         );
-        let (kind, reason) = (RECORDS_INTACT.to_owned(), same.first()?.0.to_owned());
-        Some(BrokerCondition { broker: node.id, kind, reason, message: parts.join("; ") })
+        Some(Problem { reason: same.first()?.0, message: parts.join("; ") })
     };
-    // The reasons sort by severity.
-    all.chunk_by(|one, other| one.0 == other.0).filter_map(condition).collect()
+    all.chunk_by(|one, other| one.0 == other.0).filter_map(problem).collect()
 }
 
 /// Returns a replica's verification progress and damage.
@@ -71,7 +82,8 @@ pub fn replica_status(replica: &Partition) -> ReplicaIntegrity {
         }
     }
     let range = |damage: &Damage| {
-        let mut range = DamagedRange::new(&damage.offsets, reason(damage), describe(replica, damage));
+        let mut range =
+            DamagedRange::new(&damage.offsets, reason(damage).as_str(), describe(replica, damage));
         range.skippable = damage.state.is_skippable();
         range
     };

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use milena_control::{ControlPlane, cluster::ClusterImage};
+use milena_control::{MetadataSource, cluster::ClusterImage};
 use milena_crds::{partition::PartitionState, settings, settings::Config as Settings};
 use milena_net::{ListenerState, Peer};
 use milena_node::advertised::Advertised;
@@ -16,7 +16,7 @@ pub struct ClusterView {
     /// How broker addresses are advertised.
     pub advertised: Advertised,
     /// The control plane, which provides each broker's listeners.
-    pub control: Arc<dyn ControlPlane>,
+    pub control: Arc<dyn MetadataSource>,
 }
 
 impl Cluster for ClusterView {

@@ -6,7 +6,7 @@ use kube::{
     ResourceExt as _,
     api::{DeleteParams, Patch, PatchParams, PostParams},
 };
-use milena_control::ControlPlane as _;
+use milena_control::ClusterAdmin as _;
 use milena_crds::{KafkaCluster, KafkaPartitions, KafkaTopic, names};
 use milena_test_support::wire::{Process, create, free_ports};
 use serde_json::{Value, json};

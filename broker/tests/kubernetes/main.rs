@@ -34,8 +34,8 @@ use kube::{
     api::{DeleteParams, ListParams, Patch, PatchParams, PostParams},
 };
 use milena_control::{
-    ConfigChanges, ControlPlane as _, IsrChange, NewTopic, Refusal, cluster::ClusterImage,
-    listeners::WantedListeners,
+    ClusterAdmin as _, ConfigChanges, IsrChange, MetadataSource as _, NewTopic, PartitionWriter as _,
+    Refusal, cluster::ClusterImage, listeners::WantedListeners,
 };
 use milena_control_kubernetes::Kubernetes;
 use milena_crds::{

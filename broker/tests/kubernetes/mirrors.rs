@@ -7,7 +7,7 @@ use kube::{
     api::{Patch, PatchParams},
 };
 use milena_control::{
-    ControlPlane as _, Mirrored, NewTopic, Origin,
+    ClusterAdmin as _, MetadataSource as _, Mirrored, NewTopic, Origin,
     cluster::ClusterImage,
     mirrored::user_object,
     quotas::{Quota, QuotaEntity, QuotaSubject},
@@ -63,7 +63,7 @@ impl Scene {
     async fn mirrors_claim_topics_and_write_users(&self, broker: &Kubernetes, id: Uuid, origin: &Origin) {
         for origin in [&Origin { id: Some(Uuid::from_u128(7)), ..origin.clone() }, origin] {
             let mirrored = Mirrored { mirror: "old".to_owned(), id: None, origin: origin.clone() };
-            broker.give_to_mirror(id, mirrored).await.unwrap();
+            broker.assign_to_mirror(id, mirrored).await.unwrap();
             sees(broker, |image| image.topic_by_id(id).unwrap().origin.as_ref() == Some(origin)).await;
         }
         let (object, limit) =

@@ -10,8 +10,7 @@ use kube::{
     api::{Patch, PatchParams, PostParams},
 };
 use milena_cluster_protocol::introduction::members;
-use milena_control::ControlPlane as _;
-use milena_control::cluster::Features;
+use milena_control::{BrokerReport, BrokerReporter as _, MetadataSource as _, cluster::Features};
 use milena_control_kubernetes::{BrokerIdentity, Kubernetes};
 use milena_crds::{KafkaCluster, KafkaPartitions, KafkaPartitionsSpec, names};
 use milena_storage::{LogDirs, Owner};
@@ -125,7 +124,7 @@ async fn brokers_watch_lease_changes_but_not_renewals() {
         sees(broker, |image| image.brokers.values().filter(|one| one.alive).count() == brokers.len()).await;
     }
     let key = format!("{}/0", uuid::Uuid::new_v4());
-    second.cannot_serve(1, [key.parse().unwrap()].into());
+    second.report(1, BrokerReport::OfflinePartitions([key.parse().unwrap()].into()));
     sees(first, |image| image.brokers[&1].offline.to_string() == key).await;
     second.release().await;
     sees(first, |image| !image.brokers[&1].alive).await;

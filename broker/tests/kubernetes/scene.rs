@@ -7,8 +7,10 @@ use kube::{
     Api, Resource, ResourceExt as _,
     api::{ObjectMeta, Patch, PatchParams, PostParams},
 };
-use milena_control::cluster::Features;
-use milena_control::{ControlPlane as _, NewTopic, cluster::ClusterImage};
+use milena_control::{
+    MetadataSource as _, NewTopic,
+    cluster::{ClusterImage, Features},
+};
 use milena_control_kubernetes::{BrokerIdentity, Kubernetes};
 use milena_crds::{
     KafkaCluster, KafkaPartitions, KafkaPartitionsSpec, KafkaTopic, KafkaTopicSpec, names,

@@ -14,7 +14,7 @@ use milena_auth::{
     acl::{AclOperation, AclPatternType, AclPermission, AclResourceType, Binding, Verdict},
 };
 use milena_control::{
-    ControlPlane as _,
+    ClusterAdmin as _,
     cluster::{ClusterImage, Users},
     quotas,
     quotas::{Quota, QuotaChanges, QuotaEntity, QuotaSubject},

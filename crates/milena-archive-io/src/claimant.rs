@@ -10,7 +10,7 @@ use milena_archive::{
     bucket::{BucketError, Location, Standing, Token},
     catalog::Claim,
 };
-use milena_control::{ControlPlane, Lineage};
+use milena_control::{BrokerReport, BrokerReporter, Lineage};
 use milena_crds::names::TAKES_OVER;
 use parking_lot::Mutex;
 use tokio::{sync::watch, time::timeout};
@@ -75,10 +75,11 @@ impl Claimant {
     /// until the broker's watch of the Leases shows them.
     pub(super) async fn share_tokens(
         &self,
-        control: &dyn ControlPlane,
+        reporter: &dyn BrokerReporter,
+        broker: i32,
         tokens: &[Token],
     ) -> Result<(), String> {
-        control.share_owner_tokens(tokens.iter().map(|token| token.nonce).collect());
+        reporter.report(broker, BrokerReport::OwnerTokens(tokens.iter().map(|token| token.nonce).collect()));
         let is_visible = |lineage: &Lineage| tokens.iter().all(|token| lineage.has_owner_token(token.nonce));
         match self.wait_for(SHARE_TIMEOUT, is_visible).await {
             true => Ok(()),

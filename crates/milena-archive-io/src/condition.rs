@@ -5,8 +5,9 @@ use std::{sync::atomic::Ordering, time::Duration};
 use milena_admin::units::{bytes, duration};
 use milena_archive::bucket::BucketError;
 use milena_config::compacted_deletion_refusal;
+use milena_control::BrokerReport;
 use milena_node::node::Node;
-use milena_reasons::{BrokerCondition, Reason, bucket_report, condition_type::OBJECT_STORAGE};
+use milena_reasons::{BrokerCondition, Reason, condition_type::OBJECT_STORAGE};
 use milena_replicas::ReplicaScanner;
 use tokio::{
     task::block_in_place,
@@ -83,7 +84,7 @@ pub(super) async fn report(storage: &Storage, node: &Node) {
                     info!(url = %storage.bucket.location(), "object storage is healthy again");
                 }
                 *storage.outlook.lock() = BucketHealth::default();
-                node.control.report_object_storage(bucket_report::ready());
+                node.report(BrokerReport::ObjectStorage(None));
             }
             Some((_, mut message)) if Some(reason) != reported || is_due => {
                 let mut until_full_ms = None;
@@ -94,7 +95,10 @@ pub(super) async fn report(storage: &Storage, node: &Node) {
                     message += &describe_lag(lag_bytes, lag_seconds, until_full_ms);
                     warn!(url = %storage.bucket.location(), reason = reason.as_str(), "{message}");
                 }
-                node.control.report_object_storage(bucket_report::problem(reason, &message));
+                node.report(BrokerReport::ObjectStorage(Some(milena_control::Problem {
+                    reason,
+                    message: message.clone(),
+                })));
                 let (kind, reason) = (OBJECT_STORAGE.to_owned(), reason.to_string());
                 let condition = Some(BrokerCondition { broker: node.id, kind, reason, message });
                 *storage.outlook.lock() = BucketHealth { condition, until_full_ms };

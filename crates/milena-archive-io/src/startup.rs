@@ -8,9 +8,10 @@ use milena_archive::{
     bucket::BucketError,
     catalog::{Claim, list_restore_points, show_time},
 };
+use milena_control::BrokerReport;
 use milena_crds::rollback::BACKUPS_UNKNOWN;
 use milena_node::node::Node;
-use milena_reasons::{Reason, bucket_report};
+use milena_reasons::Reason;
 use tokio::time::{sleep, timeout};
 
 use super::{
@@ -68,7 +69,7 @@ fn block(storage: &Storage, node: &Node, (reason, message): Problem) -> Result<(
     if storage.claimant.is_none() {
         return Err(message);
     }
-    node.control.report_blocked_startup(bucket_report::problem(reason, &message));
+    node.report(BrokerReport::StartupBlocked(milena_control::Problem { reason, message: message.clone() }));
     storage.note_obstacle(Some((reason, message)));
     Ok(())
 }

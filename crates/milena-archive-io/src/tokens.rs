@@ -11,7 +11,7 @@ use std::{
 
 use futures::future::BoxFuture;
 use milena_archive::bucket::{DataDirectory, Location, Standing, Token, TokenFile, TokenStore};
-use milena_control::{ControlPlane, private_file};
+use milena_control::{BrokerReporter, private_file};
 use milena_node::node::Node;
 use milena_storage::{LogDirs, OpenMode, StateFile};
 use tokio::{task::block_in_place, time::Instant};
@@ -65,7 +65,8 @@ pub(super) struct ClusterTokens {
     /// The earliest time at which this broker may take ownership of the bucket prefix. Set only if its data
     /// directory was copied from a running broker (see [`COPY_DELAY`]).
     not_before: Option<Instant>,
-    control: Arc<dyn ControlPlane>,
+    reporter: Arc<dyn BrokerReporter>,
+    broker: i32,
     /// The KafkaCluster's name, resource UIDs and Lease tokens, with which the cluster proves that it owns
     /// the bucket prefix. `None` in standalone mode.
     claimant: Option<Arc<Claimant>>,
@@ -79,7 +80,8 @@ impl ClusterTokens {
             url: url.clone(),
             dirs: node.dirs.in_service().map(|dir| dir.path().to_owned()).collect(),
             not_before: waits.then(|| Instant::now() + COPY_DELAY),
-            control: node.control.clone(),
+            reporter: node.control.clone(),
+            broker: node.id,
             claimant,
         }
     }
@@ -155,7 +157,7 @@ impl TokenStore for ClusterTokens {
     fn share<'a>(&'a self, tokens: &'a [Token]) -> BoxFuture<'a, Result<(), String>> {
         Box::pin(async move {
             let Some(claimant) = &self.claimant else { return Ok(()) };
-            claimant.share_tokens(&*self.control, tokens).await
+            claimant.share_tokens(&*self.reporter, self.broker, tokens).await
         })
     }
 

@@ -1,4 +1,4 @@
-//! The broker's [`ControlPlane`] on Kubernetes: the state is in the API server, and the operator makes the
+//! The broker's control plane on Kubernetes: the state is in the API server, and the operator makes the
 //! decisions.
 //!
 //! [`Kubernetes`] is the entry point. It announces the broker in a Lease (`lease`), watches the cluster's
@@ -41,7 +41,7 @@ mod users;
 mod watches;
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeMap,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -50,13 +50,14 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
-use futures::{FutureExt as _, future::BoxFuture};
+use futures::{FutureExt as _, StreamExt as _, future::BoxFuture, stream};
 use k8s_openapi::jiff::Timestamp;
 use kafka_protocol::ResponseError;
 use kube::Client;
 use milena_cluster_protocol::{Endpoint, KeyPair, keys::NoKeyPair};
 use milena_control::{
-    ConfigChanges, ControlPlane, IsrChange, Lineage, Mirrored, NewTopic, OutcomeCallback, Refusal, Scope,
+    BrokerReport, BrokerReporter, ClusterAdmin, ConfigChanges, IsrChange, Lineage, MetadataHistory,
+    MetadataSource, Mirrored, NewTopic, OutcomeCallback, PartitionWriter, Problem, Refusal, Scope,
     cluster::{ClusterImage, Entity, Topic},
     listeners::WantedListeners,
     quotas::{QuotaChanges, QuotaEntity},
@@ -71,6 +72,7 @@ use milena_crds::{
     rollback::{RollbackCondition, RollbackReport},
 };
 use milena_kubeclient::{Access, LONGEST_WRITE};
+use milena_reasons::bucket_report;
 use milena_storage::LogDirs;
 use parking_lot::{Mutex, RwLock};
 use tokio::{
@@ -103,6 +105,8 @@ const MANAGER: &str = "milena-broker";
 /// User agent for the API server.
 const AGENT: &str = concat!("milena-broker/", env!("CARGO_PKG_VERSION"));
 
+/// Maximum number of topics that are created concurrently.
+const MAX_CONCURRENT_CREATIONS: usize = 32;
 /// Time after which a starting broker stops waiting for its previous Lease, if it can start from its cache.
 const PREVIOUS_LEASE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Timeout for the start of a response, including that of a list or watch.
@@ -385,7 +389,7 @@ impl Kubernetes {
     }
 }
 
-impl ControlPlane for Kubernetes {
+impl MetadataSource for Kubernetes {
     fn image(&self) -> watch::Receiver<Arc<ClusterImage>> {
         self.images.clone()
     }
@@ -398,8 +402,19 @@ impl ControlPlane for Kubernetes {
         self.listeners.clone()
     }
 
+    fn spec_refusal(&self) -> Option<String> {
+        self.spec_refusal.borrow().clone()
+    }
+}
+
+impl ClusterAdmin for Kubernetes {
     fn create_topic(&self, topic: NewTopic) -> BoxFuture<'_, Result<Uuid, Refusal>> {
         async move { self.topics.create(&topic).await }.boxed()
+    }
+
+    fn create_topics(&self, topics: Vec<NewTopic>) -> BoxFuture<'_, Vec<Result<Uuid, Refusal>>> {
+        let creations: Vec<_> = topics.into_iter().map(|topic| self.create_topic(topic)).collect();
+        stream::iter(creations).buffered(MAX_CONCURRENT_CREATIONS).collect().boxed()
     }
 
     fn grow_topic(&self, name: &str, count: i32, assignment: Moves) -> BoxFuture<'_, Result<(), Refusal>> {
@@ -412,17 +427,55 @@ impl ControlPlane for Kubernetes {
         async move { self.topics.alter(id?, &changes).await }.boxed()
     }
 
-    fn give_to_mirror(&self, topic: Uuid, mirrored: Mirrored) -> BoxFuture<'_, Result<(), Refusal>> {
-        async move { self.topics.give_to_mirror(topic, &mirrored).await }.boxed()
+    fn delete_topic(&self, id: Uuid) -> BoxFuture<'_, Result<(), Refusal>> {
+        let known = self.check_objects_known();
+        async move {
+            known?;
+            // Ask the operator to delete the topic permanently, because a Kafka client requested the
+            // deletion. A topic that is deleted through Kubernetes must stay restorable instead. So ask only
+            // if this request has itself deleted the KafkaTopic, and name that object's UID.
+            if let Some(uid) = self.topics.delete(id).await? {
+                self.registration.delete_for_good(id, uid);
+            }
+            Ok(())
+        }
+        .boxed()
     }
 
-    fn put_user(&self, object: &str, spec: Option<KafkaUserSpec>) -> BoxFuture<'_, Result<(), Refusal>> {
-        let object = object.to_owned();
-        async move { self.users.put(&object, spec).await }.boxed()
+    fn soft_delete_topic(&self, id: Uuid) -> BoxFuture<'_, Result<(), Refusal>> {
+        let known = self.check_objects_known();
+        async move {
+            known?;
+            self.topics.delete(id).await.map(drop)
+        }
+        .boxed()
     }
 
-    fn connectors(&self) -> Option<&dyn milena_control::Connectors> {
-        Some(&self.connectors)
+    fn reassign(
+        &self,
+        name: &str,
+        moves: Moves,
+        replicas: Option<i32>,
+    ) -> BoxFuture<'_, Result<(), Refusal>> {
+        let id = self.topic_id(name);
+        async move { self.topics.reassign(id?, &moves, replicas).await }.boxed()
+    }
+
+    fn elect_leaders(
+        &self,
+        topic: Uuid,
+        requests: Vec<ElectionRequest>,
+    ) -> BoxFuture<'_, Result<(), Refusal>> {
+        let known = self.check_objects_known();
+        async move {
+            known?;
+            self.topics.elect(topic, &requests).await
+        }
+        .boxed()
+    }
+
+    fn assign_to_mirror(&self, topic: Uuid, mirrored: Mirrored) -> BoxFuture<'_, Result<(), Refusal>> {
+        async move { self.topics.assign_to_mirror(topic, &mirrored).await }.boxed()
     }
 
     fn mirrors(&self) -> BoxFuture<'_, Result<Vec<KafkaMirror>, Refusal>> {
@@ -452,6 +505,11 @@ impl ControlPlane for Kubernetes {
         async move { self.settings.alter(Entity::Group(&group), &changes).await }.boxed()
     }
 
+    fn put_user(&self, object: &str, spec: Option<KafkaUserSpec>) -> BoxFuture<'_, Result<(), Refusal>> {
+        let object = object.to_owned();
+        async move { self.users.put(&object, spec).await }.boxed()
+    }
+
     fn alter_acls(&self, user: &str, changes: AclChanges) -> BoxFuture<'_, Result<(), Refusal>> {
         let user = user.to_owned();
         async move { self.users.alter(&user, &UserEdit::Acls(changes)).await }.boxed()
@@ -466,16 +524,12 @@ impl ControlPlane for Kubernetes {
         async move { self.users.alter_credentials(&user, &edit).await }.boxed()
     }
 
-    fn reassign(
-        &self,
-        name: &str,
-        moves: Moves,
-        replicas: Option<i32>,
-    ) -> BoxFuture<'_, Result<(), Refusal>> {
-        let id = self.topic_id(name);
-        async move { self.topics.reassign(id?, &moves, replicas).await }.boxed()
+    fn connectors(&self) -> Option<&dyn milena_control::Connectors> {
+        Some(&self.connectors)
     }
+}
 
+impl PartitionWriter for Kubernetes {
     fn change_isr<'a>(
         &'a self,
         changes: Vec<IsrChange>,
@@ -491,62 +545,19 @@ impl ControlPlane for Kubernetes {
     fn change_remote(&self, changes: Vec<RemoteChange>) -> BoxFuture<'_, Result<(), Refusal>> {
         async move { self.isr.change_remote(&changes).await.map_err(Refusal::from) }.boxed()
     }
+}
 
-    fn cannot_serve(&self, _broker: i32, partitions: BTreeSet<PartitionKey>) {
-        self.registration.cannot_serve(Offline::named(partitions));
-    }
-
-    fn delete_for_good(&self, topic: Uuid, uid: Uuid) {
-        self.registration.delete_for_good(topic, uid);
-    }
-
-    fn report_unchecked_timestamps(&self, _broker: i32) {
-        self.registration.report_unchecked_timestamps();
-    }
-
-    fn report_damage(&self, damage: Option<String>) {
-        self.registration.report_damage(damage);
-    }
-
-    fn report_object_storage(&self, state: String) {
-        self.registration.report_object_storage(state, false);
-    }
-
-    fn report_blocked_startup(&self, state: String) {
-        self.registration.report_object_storage(state, true);
-    }
-
-    fn share_owner_tokens(&self, tokens: Vec<Uuid>) {
-        self.registration.share_owner_tokens(tokens);
-    }
-
-    fn lacks(&self, _broker: i32, bytes: u64) {
-        self.registration.lacks(bytes);
-    }
-
-    fn elect_leaders(
-        &self,
-        topic: Uuid,
-        requests: Vec<ElectionRequest>,
-    ) -> BoxFuture<'_, Result<(), Refusal>> {
-        let known = self.check_objects_known();
-        async move {
-            known?;
-            self.topics.elect(topic, &requests).await
-        }
-        .boxed()
-    }
-
-    fn remembered(&self, key: &PartitionKey) -> Option<PartitionState> {
+impl MetadataHistory for Kubernetes {
+    fn last_known_state(&self, key: &PartitionKey) -> Option<PartitionState> {
         self.remembered.load().state(key).cloned()
     }
 
-    fn missing_topics(&self) -> Vec<Arc<Topic>> {
-        self.remembered.load().missing().cloned().collect()
+    fn last_led_epoch(&self, key: &PartitionKey) -> i32 {
+        self.led.get(key).copied().unwrap_or(-1)
     }
 
-    fn was_soft_deleted(&self, topic: Uuid) -> bool {
-        self.remembered.load().was_soft_deleted(topic)
+    fn is_metadata_saved(&self) -> bool {
+        !self.cache_is_behind.load(Ordering::Acquire)
     }
 
     fn expects_partition(&self, topic: &str, index: i32) -> bool {
@@ -557,8 +568,12 @@ impl ControlPlane for Kubernetes {
             || report.shrunk.values().any(|(name, count)| name == topic && index < *count)
     }
 
-    fn spec_refusal(&self) -> Option<String> {
-        self.spec_refusal.borrow().clone()
+    fn missing_topics(&self) -> Vec<Arc<Topic>> {
+        self.remembered.load().missing().cloned().collect()
+    }
+
+    fn was_soft_deleted(&self, topic: Uuid) -> bool {
+        self.remembered.load().was_soft_deleted(topic)
     }
 
     fn rollback_report(&self) -> Arc<RollbackReport> {
@@ -568,36 +583,26 @@ impl ControlPlane for Kubernetes {
     fn rollback_conditions(&self) -> Vec<RollbackCondition> {
         self.rollback.load().conditions(&self.namespace, &self.cluster)
     }
+}
 
-    fn led_before(&self, key: &PartitionKey) -> i32 {
-        self.led.get(key).copied().unwrap_or(-1)
-    }
-
-    fn is_remembered(&self) -> bool {
-        !self.cache_is_behind.load(Ordering::Acquire)
-    }
-
-    fn soft_delete_topic(&self, id: Uuid) -> BoxFuture<'_, Result<(), Refusal>> {
-        let known = self.check_objects_known();
-        async move {
-            known?;
-            self.topics.delete(id).await.map(drop)
-        }
-        .boxed()
-    }
-
-    fn delete_topic(&self, id: Uuid) -> BoxFuture<'_, Result<(), Refusal>> {
-        let known = self.check_objects_known();
-        async move {
-            known?;
-            // Ask the operator to delete the topic permanently, because a Kafka client requested the
-            // deletion. A topic that is deleted through Kubernetes must stay restorable instead. So ask only
-            // if this request has itself deleted the KafkaTopic, and name that object's UID.
-            if let Some(uid) = self.topics.delete(id).await? {
-                self.registration.delete_for_good(id, uid);
+impl BrokerReporter for Kubernetes {
+    fn report(&self, _broker: i32, report: BrokerReport) {
+        let encode = |Problem { reason, message }| bucket_report::problem(reason, &message);
+        match report {
+            BrokerReport::OfflinePartitions(partitions) => {
+                self.registration.cannot_serve(Offline::named(partitions))
             }
-            Ok(())
+            BrokerReport::BytesToSend(bytes) => self.registration.lacks(bytes),
+            BrokerReport::ObjectStorage(problem) => self
+                .registration
+                .report_object_storage(problem.map_or_else(bucket_report::ready, encode), false),
+            BrokerReport::StartupBlocked(problem) => {
+                self.registration.report_object_storage(encode(problem), true)
+            }
+            BrokerReport::Damage(problem) => self.registration.report_damage(problem.map(encode)),
+            BrokerReport::OwnerTokens(tokens) => self.registration.share_owner_tokens(tokens),
+            BrokerReport::UncheckedTimestamps => self.registration.report_unchecked_timestamps(),
+            BrokerReport::PurgeTopic { topic, uid } => self.registration.delete_for_good(topic, uid),
         }
-        .boxed()
     }
 }

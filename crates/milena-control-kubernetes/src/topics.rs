@@ -182,7 +182,7 @@ impl Topics {
     ///
     /// # Errors
     /// As [`Topics::create`].
-    pub async fn give_to_mirror(&self, id: Uuid, mirrored: &Mirrored) -> Result<(), Refusal> {
+    pub async fn assign_to_mirror(&self, id: Uuid, mirrored: &Mirrored) -> Result<(), Refusal> {
         self.change(id, |_| Ok(Some(Merge::Annotations(json!(mirrored.annotations()))))).await
     }
 

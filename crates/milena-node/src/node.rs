@@ -18,7 +18,7 @@ use std::{
 use arc_swap::{ArcSwap, ArcSwapOption, Guard};
 use milena_config::BrokerConfig;
 use milena_control::{
-    ControlPlane,
+    BrokerReport, ControlPlane,
     cluster::{ClusterImage, Features, SHARE_VERSION, STREAMS_VERSION, Settings},
 };
 use milena_crds::partition::{Generation, PartitionState};
@@ -144,6 +144,11 @@ impl Node {
             geography: ArcSwap::default(),
             changes: watch::Sender::new(0),
         }
+    }
+
+    /// Reports a change of this broker's state to the control plane.
+    pub fn report(&self, report: BrokerReport) {
+        self.control.report(self.id, report);
     }
 
     /// Returns the current config.

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use milena_control::cluster::ClusterImage;
+use milena_control::{BrokerReport, cluster::ClusterImage};
 use milena_crds::partition::{Offline, PartitionKey};
 use milena_replicas::{Partition, View};
 use milena_replication::{Change, PeerHealth};
@@ -85,7 +85,7 @@ pub async fn maintain(
                     relief.count_round(|| isolation::follower_reachability(&followers.in_sync, &health));
                 peers.replication.keep_silent_followers_in_isr(health.keeps_silent_followers_in_isr);
                 let to_send = active.replicas.iter().map(|replica| replica.bytes_to_send()).sum();
-                peers.node.control.lacks(peers.node.id, to_send);
+                peers.node.report(BrokerReport::BytesToSend(to_send));
                 if followers.has_silent_ingress(&health) {
                     led_partitions(&view, |replica| replica.needs_isr_check() || has_dead(replica, &health))
                 } else {

@@ -3,6 +3,7 @@
 
 mod apply;
 mod checksum;
+mod control_plane;
 mod edits;
 pub mod files;
 pub mod kafka;
@@ -20,25 +21,17 @@ use std::{
     time::Duration,
 };
 
-use futures::future::BoxFuture;
 use k8s_openapi::jiff::Timestamp;
 use kafka_protocol::ResponseError;
 use milena_control::{
-    ConfigChanges, ControlPlane, IsrChange, Mirrored, NewTopic, OutcomeCallback, Refusal,
-    cluster::{BrokerInfo, CHECKED_TIMESTAMPS, ClusterImage, Entity},
+    Refusal,
+    cluster::{BrokerInfo, ClusterImage},
     listeners::WantedListeners,
-    mirrors::without_secrets,
-    partition_requests,
-    quotas::{QuotaChanges, QuotaEntity},
-    users::{AclChanges, CredentialEdit, UserEdit},
 };
 use milena_controller::{Broker, Liveness, mirrors::Reports};
 use milena_crds::{
-    KafkaCluster, KafkaMirror, KafkaUserSpec,
-    elections::ElectionRequest,
-    mirror::Serving,
-    moves::Moves,
-    partition::{Generation, Member, PartitionKey, RemoteChange, Report},
+    KafkaCluster,
+    partition::{Generation, Member, PartitionKey, Report},
     settings::Config,
 };
 use milena_storage::LogDirs;
@@ -48,7 +41,6 @@ use tokio::{
     task::block_in_place,
     time::{Instant, sleep_until},
 };
-use tracing::warn;
 use uuid::Uuid;
 
 use files::{FileError, ObjectFiles};
@@ -361,218 +353,6 @@ impl Standalone {
             decided?;
             Ok(result)
         })
-    }
-}
-
-impl ControlPlane for Standalone {
-    fn image(&self) -> watch::Receiver<Arc<ClusterImage>> {
-        self.images.subscribe()
-    }
-
-    fn listeners(&self, broker: i32) -> watch::Receiver<WantedListeners> {
-        self.listeners.lock().entry(broker).or_default().subscribe()
-    }
-
-    fn create_topic(&self, topic: NewTopic) -> BoxFuture<'_, Result<Uuid, Refusal>> {
-        Box::pin(async move { self.change(|store| store.create(topic)) })
-    }
-
-    /// Creates all topics with a single run of the controller. One run per topic would be slow, because each
-    /// run rewrites the states of hundreds of partitions.
-    fn create_topics(&self, topics: Vec<NewTopic>) -> BoxFuture<'_, Vec<Result<Uuid, Refusal>>> {
-        Box::pin(async move {
-            let count = topics.len();
-            let made = self.change(|store| {
-                Ok(topics.into_iter().map(|topic| store.add(topic).map(|(id, _)| id)).collect())
-            });
-            made.unwrap_or_else(|refusal| vec![Err(refusal); count])
-        })
-    }
-
-    fn grow_topic(&self, name: &str, count: i32, assignment: Moves) -> BoxFuture<'_, Result<(), Refusal>> {
-        let name = name.to_owned();
-        Box::pin(async move {
-            self.change(|store| {
-                store.edit(&name, |topic| {
-                    if let Some(annotations) = partition_requests::growth(topic, count, &assignment)? {
-                        partition_requests::annotate(topic, annotations);
-                        topic.spec.partitions = count;
-                    }
-                    Ok(())
-                })
-            })
-        })
-    }
-
-    fn alter_topic(&self, name: &str, changes: ConfigChanges) -> BoxFuture<'_, Result<(), Refusal>> {
-        let name = name.to_owned();
-        Box::pin(async move {
-            self.change(|store| {
-                store.edit(&name, |topic| {
-                    for (name, value) in changes {
-                        match value {
-                            Some(value) => topic.spec.config.insert(name, value.into()),
-                            None => topic.spec.config.remove(&name),
-                        };
-                    }
-                    Ok(())
-                })
-            })
-        })
-    }
-
-    fn give_to_mirror(&self, topic: Uuid, mirrored: Mirrored) -> BoxFuture<'_, Result<(), Refusal>> {
-        Box::pin(async move { self.change(|store| store.give_to_mirror(topic, &mirrored)) })
-    }
-
-    fn put_user(&self, object: &str, spec: Option<KafkaUserSpec>) -> BoxFuture<'_, Result<(), Refusal>> {
-        let object = object.to_owned();
-        Box::pin(async move {
-            self.change(|store| {
-                let cluster = store.cluster().metadata.name.clone().unwrap_or_default();
-                Ok(match spec {
-                    Some(spec) => store.put_user(&object, KafkaUserSpec { cluster, ..spec }),
-                    None => store.remove_user(&object),
-                }?)
-            })
-        })
-    }
-
-    fn mirrors(&self) -> BoxFuture<'_, Result<Vec<KafkaMirror>, Refusal>> {
-        Box::pin(async move { Ok(self.store.lock().mirrors().cloned().map(without_secrets).collect()) })
-    }
-
-    fn set_serving(
-        &self,
-        mirror: &str,
-        serving: Serving,
-        without_source: bool,
-    ) -> BoxFuture<'_, Result<(), Refusal>> {
-        let mirror = mirror.to_owned();
-        Box::pin(async move {
-            block_in_place(|| self.store.lock().set_serving(&mirror, serving, without_source))?;
-            self.mirrors_changed.notify_one();
-            Ok(())
-        })
-    }
-
-    fn alter_brokers(
-        &self,
-        broker: Option<i32>,
-        changes: ConfigChanges,
-    ) -> BoxFuture<'_, Result<(), Refusal>> {
-        Box::pin(async move { self.change(|store| Ok(store.alter_settings(broker.into(), &changes)?)) })
-    }
-
-    fn alter_group(&self, group: &str, changes: ConfigChanges) -> BoxFuture<'_, Result<(), Refusal>> {
-        let group = group.to_owned();
-        Box::pin(
-            async move { self.change(|store| Ok(store.alter_settings(Entity::Group(&group), &changes)?)) },
-        )
-    }
-
-    fn alter_acls(&self, user: &str, changes: AclChanges) -> BoxFuture<'_, Result<(), Refusal>> {
-        let user = user.to_owned();
-        Box::pin(async move { self.change(|store| store.alter_user(&user, &UserEdit::Acls(changes))) })
-    }
-
-    fn alter_quotas(&self, entity: QuotaEntity, changes: QuotaChanges) -> BoxFuture<'_, Result<(), Refusal>> {
-        Box::pin(async move { self.change(|store| store.alter_quotas(entity, changes)) })
-    }
-
-    fn alter_credentials(&self, user: &str, edit: CredentialEdit) -> BoxFuture<'_, Result<(), Refusal>> {
-        let user = user.to_owned();
-        Box::pin(async move { self.change(|store| Ok(store.alter_credentials(&user, &edit)?)) })
-    }
-
-    fn reassign(
-        &self,
-        name: &str,
-        moves: Moves,
-        replicas: Option<i32>,
-    ) -> BoxFuture<'_, Result<(), Refusal>> {
-        let name = name.to_owned();
-        Box::pin(async move {
-            self.change(|store| {
-                store.edit(&name, |topic| {
-                    let replicas = replicas.or(topic.spec.replicas);
-                    let annotations = partition_requests::reassignment(topic, &moves, replicas);
-                    partition_requests::annotate(topic, annotations);
-                    topic.spec.replicas = replicas;
-                    Ok(())
-                })
-            })
-        })
-    }
-
-    fn change_isr<'a>(
-        &'a self,
-        changes: Vec<IsrChange>,
-        mut on_outcome: OutcomeCallback<'a>,
-    ) -> BoxFuture<'a, ()> {
-        Box::pin(async move {
-            let outcomes = block_in_place(|| {
-                let mut store = self.store.lock();
-                let outcomes = store.change_isr(&changes);
-                if let Err(error) = store.decide() {
-                    warn!(%error, "cannot store controller decisions; retrying at the next change");
-                }
-                self.images.send_replace(store.image());
-                outcomes
-            });
-            outcomes.into_iter().enumerate().for_each(|(index, outcome)| on_outcome(index, outcome));
-        })
-    }
-
-    fn change_remote(&self, changes: Vec<RemoteChange>) -> BoxFuture<'_, Result<(), Refusal>> {
-        Box::pin(async move { self.change(|store| Ok(store.change_remote(&changes)?)) })
-    }
-
-    fn elect_leaders(
-        &self,
-        topic: Uuid,
-        requests: Vec<ElectionRequest>,
-    ) -> BoxFuture<'_, Result<(), Refusal>> {
-        Box::pin(async move {
-            self.change(|store| {
-                store.ask_elections(topic, requests);
-                Ok(())
-            })
-        })
-    }
-
-    fn cannot_serve(&self, broker: i32, partitions: BTreeSet<PartitionKey>) {
-        let decided = self.change(|store| {
-            store.set_offline(broker, partitions);
-            Ok(())
-        });
-        if let Err(error) = decided {
-            warn!(broker, %error, "cannot move leadership of offline partitions; retrying at the next change");
-        }
-    }
-
-    fn report_unchecked_timestamps(&self, broker: i32) {
-        let mut store = self.store.lock();
-        store.remove_feature(broker, CHECKED_TIMESTAMPS);
-        self.images.send_replace(store.image());
-    }
-
-    fn delete_topic(&self, id: Uuid) -> BoxFuture<'_, Result<(), Refusal>> {
-        Box::pin(async move { self.change(|store| store.delete(id)) })
-    }
-
-    fn soft_delete_topic(&self, id: Uuid) -> BoxFuture<'_, Result<(), Refusal>> {
-        Box::pin(async move { self.change(|store| store.soft_delete(id)) })
-    }
-
-    fn delete_for_good(&self, topic: Uuid, uid: Uuid) {
-        let decided = self.change(|store| {
-            store.purge(topic, uid);
-            Ok(())
-        });
-        if let Err(error) = decided {
-            warn!(topic_id = %topic, %error, "cannot purge a soft-deleted topic; retrying at the next change");
-        }
     }
 }
 

@@ -1,7 +1,11 @@
 use milena_auth::acl::{AclOperation, AclPatternType, AclPermission, AclResourceType, Binding, Verdict};
 use milena_auth::scram;
 use milena_cluster_protocol::usage;
-use milena_control::quotas::{self, Quota, QuotaSubject};
+use milena_control::{
+    ClusterAdmin as _, ConfigChanges, MetadataSource as _, NewTopic,
+    quotas::{self, Quota, QuotaEntity, QuotaSubject},
+    users::AclChanges,
+};
 use milena_crds::credentials::{ScramCredential, UserCredentials};
 use milena_storage::{Owner, TopicPartition};
 use milena_test_support::mutate;

@@ -5,7 +5,7 @@ use std::{net::Ipv4Addr, sync::Arc};
 use milena_cluster_protocol::{Endpoint, KeyPair};
 use milena_config::{BrokerConfig, Values};
 use milena_control::{
-    ControlPlane as _,
+    MetadataSource as _,
     cluster::{BrokerInfo, Features, Settings},
 };
 use milena_crds::partition::Member;

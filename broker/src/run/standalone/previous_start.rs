@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use milena_control::{ControlPlane as _, cluster::ClusterImage};
+use milena_control::{MetadataSource as _, cluster::ClusterImage};
 use milena_crds::settings::{Config, retention};
 use tracing::warn;
 

@@ -2,7 +2,7 @@
 
 use std::net::Ipv4Addr;
 
-use milena_control::ControlPlane as _;
+use milena_control::MetadataSource as _;
 use milena_crds::{listeners::ServedListener, names::SCHEMAS_PORT};
 use milena_net::{Listener, ListenerState};
 use milena_standalone::Standalone;

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, fs, io, path::Path};
 
 use milena_auth::scram::{ScramMechanism, user_credentials};
-use milena_control::ControlPlane as _;
+use milena_control::ClusterAdmin as _;
 use milena_crds::{credentials::UserCredentials, user::Authorization};
 use milena_standalone::{Standalone, manifest::Manifest};
 use milena_storage::{StateFile, with_ballast};

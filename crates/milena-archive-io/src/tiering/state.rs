@@ -8,10 +8,13 @@ use std::{
 };
 
 use backon::BackoffBuilder as _;
-use milena_control::cluster::{ClusterImage, Topic};
+use milena_control::{
+    BrokerReport, Problem,
+    cluster::{ClusterImage, Topic},
+};
 use milena_crds::partition::RemoteChange;
 use milena_node::node::Node;
-use milena_reasons::{Reason, bucket_report};
+use milena_reasons::Reason;
 use milena_replicas::{Partition, ReplicaScanner, View};
 use tokio::time::{sleep, timeout};
 use tracing::{error, info, warn};
@@ -109,11 +112,14 @@ fn report_missing_bucket(node: &Node, failure: Option<String>, is_reported: &mut
     match (failure, *is_reported) {
         (Some(message), false) => {
             error!("{message}");
-            node.control.report_object_storage(bucket_report::problem(Reason::NotConfigured, &message));
+            node.report(BrokerReport::ObjectStorage(Some(Problem {
+                reason: Reason::NotConfigured,
+                message,
+            })));
         }
         (None, true) => {
             info!("this broker, which has no bucket, no longer leads partitions with tiered records");
-            node.control.report_object_storage(bucket_report::ready());
+            node.report(BrokerReport::ObjectStorage(None));
         }
         _ => return,
     }

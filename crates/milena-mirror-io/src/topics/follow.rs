@@ -494,7 +494,8 @@ impl ComparisonContext<'_> {
             return Ok(checked);
         }
         info!(mirror = self.plan.name, topic = name, "claimed an existing topic; it now follows the source");
-        let given = self.node.control.give_to_mirror(here.id, self.listing.mirrored(self.plan, there)).await;
+        let given =
+            self.node.control.assign_to_mirror(here.id, self.listing.mirrored(self.plan, there)).await;
         Ok(given.map_err(|refusal| cannot_mirror_issue(name, &refusal)))
     }
 }

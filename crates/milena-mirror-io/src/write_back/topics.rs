@@ -67,7 +67,7 @@ impl TopicSync {
             let none = Mirrored { mirror: String::new(), id: None, origin };
             // Ignore a failure to detach the topic from the mirror, because the next sync of topics tries
             // again.
-            let _ = self.mirror.node.control.give_to_mirror(topic.id, none).await;
+            let _ = self.mirror.node.control.assign_to_mirror(topic.id, none).await;
         }
         for topic in &differing {
             let brought = self.sync_topic(plan, &source, &listing, topic);
@@ -173,7 +173,7 @@ impl TopicSync {
         // Write the topic's configs before any records, because the source's default configs might reject or
         // delete the records. Ignore a failure: a later sync compares the configs again and reports it.
         let _ = write_configs(source, listing, &[topic]).await;
-        let given = self.mirror.node.control.give_to_mirror(topic.id, listing.mirrored(plan, there)).await;
+        let given = self.mirror.node.control.assign_to_mirror(topic.id, listing.mirrored(plan, there)).await;
         Ok(given.err().map(|refusal| refusal.message))
     }
 }

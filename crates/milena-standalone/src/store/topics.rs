@@ -115,7 +115,7 @@ impl Store {
     }
 
     /// Assigns the topic with this id to a mirror.
-    pub fn give_to_mirror(&mut self, id: Uuid, mirrored: &Mirrored) -> Result<(), Refusal> {
+    pub fn assign_to_mirror(&mut self, id: Uuid, mirrored: &Mirrored) -> Result<(), Refusal> {
         let object = self.topics.values().find(|object| object.topic_id() == Some(id));
         let missing =
             || Refusal::new(ResponseError::UnknownTopicId, format!("There is no topic of id {id}."));

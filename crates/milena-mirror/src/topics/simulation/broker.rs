@@ -282,7 +282,7 @@ impl Broker {
                     match check_topic(here, there, &found) {
                         Err(trouble) => report.troubles.push(trouble),
                         Ok(()) if here.follows(&plan.name) => {
-                            store.give_to_mirror(here.id, &listing.mirrored(plan, there));
+                            store.assign_to_mirror(here.id, &listing.mirrored(plan, there));
                             ledger.events.insert("Claimed".to_owned());
                         }
                         Ok(()) => {

@@ -123,7 +123,7 @@ impl Store {
         self.topics.values().find(|topic| topic.topic_id() == Some(id)).cloned()
     }
 
-    pub fn give_to_mirror(&mut self, id: Uuid, mirrored: &Mirrored) {
+    pub fn assign_to_mirror(&mut self, id: Uuid, mirrored: &Mirrored) {
         let Some(mut topic) = self.find(id) else { return };
         topic.metadata.annotations.get_or_insert_default().extend(mirrored.annotations());
         self.put_topic(topic);

@@ -103,8 +103,8 @@ mod write_txn_markers;
 
 pub use classes::may_be_large;
 pub(crate) use classes::{response_budget, work_of};
-pub use produce::{Appended, Outcomes};
 pub(crate) use produce::{IngressLink, IngressRequest, SequenceGaps};
+pub use produce::{Outcomes, ProduceCall};
 pub use table::{TABLE, names};
 
 use table::Row;
@@ -205,18 +205,18 @@ pub fn begin_produce(
     requester: &Arc<Requester>,
     mut frame: Bytes,
     outcomes: Outcomes,
-) -> Result<Appended, CallError> {
+) -> Result<ProduceCall, CallError> {
     let length = frame.len();
     let call = Call::begin(node, requester, &mut frame)?;
     if !call.is_served() {
         return Err(call.unsupported());
     }
     let begun = call.has_quotas().then(Instant::now);
-    let mut appended = Appended::from_request(call, frame, outcomes)?;
+    let mut produce = ProduceCall::from_request(call, frame, outcomes)?;
     if let Some(begun) = begun {
-        appended.record_quota_usage(length, begun.elapsed());
+        produce.record_quota_usage(length, begun.elapsed());
     }
-    Ok(appended)
+    Ok(produce)
 }
 
 impl Call {

@@ -261,7 +261,7 @@ fn mirror_blocker(view: &View, replica: &Partition) -> Option<Blocker> {
     let is_switching = match replica.state().mirror.as_deref().map(|name| view.image.mirrors.get(name)) {
         Some(None) => return Some(Blocker::MirrorMissing),
         Some(Some(plan)) => plan.phase != Phase::Following,
-        None => replica.diverts_writes(),
+        None => replica.defers_writes(),
     };
     is_switching.then_some(Blocker::MirrorSwitching)
 }

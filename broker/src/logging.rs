@@ -3,7 +3,7 @@
 use std::{fs::OpenOptions, io, io::IsTerminal, path::Path};
 
 use milena_node::audit::TARGET;
-use milena_telemetry::levels::{self, Aliases};
+use milena_telemetry::levels;
 use tracing::Subscriber;
 use tracing_appender::non_blocking::{NonBlocking, NonBlockingBuilder, WorkerGuard};
 use tracing_subscriber::{
@@ -11,22 +11,6 @@ use tracing_subscriber::{
 };
 
 use crate::cli::{Cli, LogFormat};
-
-/// Logger names that `--log` and `kafka-configs.sh` accept, and the modules that they stand for.
-const MODULE_ALIASES: Aliases = &[
-    ("milena_broker", "milena_node"),
-    ("milena_broker::archive", "milena_archive_io"),
-    ("milena_broker::auth::login", "milena_broker::login"),
-    ("milena_broker::config", "milena_config"),
-    ("milena_broker::lag", "milena_coordinators_io::lag"),
-    ("milena_broker::mirrors", "milena_mirror_io"),
-    ("milena_broker::net", "milena_broker::connections"),
-    ("milena_broker::net", "milena_net"),
-    ("milena_broker::partitions", "milena_replicas"),
-    ("milena_broker::peers::port", "milena_broker::connections::internal_port"),
-    ("milena_broker::queues", "milena_coordinators_io::share"),
-    ("milena_broker::stalls", "milena_replicas::stalls"),
-];
 
 /// Maximum number of buffered lines. Further lines are dropped if the reader is too slow.
 const LINES: usize = 4096;
@@ -55,10 +39,7 @@ pub fn start(cli: &Cli) -> Result<Vec<WorkerGuard>, String> {
     let all = lines(errors, format, false, colours).with_filter(filter_fn(|event| event.target() != TARGET));
     let audit_log = lines(audit_log, format, true, colours && cli.audit_log.is_none())
         .with_filter(filter_fn(|event| event.target() == TARGET));
-    tracing_subscriber::registry()
-        .with(levels::filter_with_aliases(levels, MODULE_ALIASES))
-        .with(all.and_then(audit_log))
-        .init();
+    tracing_subscriber::registry().with(levels::filter(levels)).with(all.and_then(audit_log)).init();
     Ok([until_dropped].into_iter().chain(audit_guard).collect())
 }
 
@@ -89,26 +70,5 @@ where
     match format {
         LogFormat::Text => lines.with_target(has_target).boxed(),
         LogFormat::Json => lines.json().flatten_event(true).boxed(),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn modules_are_found_by_the_names_of_earlier_releases() {
-        for (given, module, level) in [
-            ("info,milena_broker::peers=debug", "milena_peers::isr", "debug"),
-            ("info,milena_broker::peers=debug", "milena_coordinators_io", "info"),
-            ("info,milena_broker::mirrors=debug", "milena_mirror_io::topics", "debug"),
-            ("info,milena_broker=debug", "milena_replicas::read", "debug"),
-            ("info,milena_broker::partitions::read=trace", "milena_replicas::read", "trace"),
-            ("info,milena_broker::partitions::read=trace", "milena_replicas::role", "info"),
-            ("milena_broker::net=debug,milena_net=warn", "milena_net::tls", "warn"),
-        ] {
-            let levels = levels::expand(&levels::parse(given).unwrap(), MODULE_ALIASES);
-            assert_eq!(levels::level_of(&levels, module).to_string(), level, "{given}");
-        }
     }
 }

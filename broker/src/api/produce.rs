@@ -3,16 +3,16 @@
 //! 1. **Authorize** (`authorization`). Later steps see only the batches that the client may write.
 //! 2. **Route** each batch to the local log or to its leader, and forward the latter (`ingress`).
 //! 3. **Append**, once the transaction coordinator knows the partitions (`transactions`). Batches that depend on
-//!    a mirror or on the schema registry follow later (`diverted`).
+//!    a mirror or on the schema registry follow later (`deferred`).
 //! 4. **Wait** for the acknowledgments. From here on, the connection may read its next request.
 //! 5. **Respond** (`response`).
 //!
 //! Most requests pass the first three steps on the connection's task without waiting or allocating. For the
-//! others, [`Appended::dispatch`] continues at the [`Step`] that has to wait.
+//! others, [`ProduceCall::dispatch`] continues at the [`Step`] that has to wait.
 
 mod authorization;
 mod budget;
-mod diverted;
+mod deferred;
 mod failures;
 mod forwarded;
 mod ingress;
@@ -28,14 +28,14 @@ use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use milena_control::quotas::Quota;
 use milena_coordinators::Guard;
-use milena_coordinators_io::{Codes, Coordinators, Membership, join};
+use milena_coordinators_io::{Codes, Membership, join};
 use milena_isolation::{WritePacer, aside};
 use milena_mirror_io::{ProduceProxy, ProxiedProduce};
 use milena_net::LazyTimer;
 use milena_node::{auth::quotas::percent_seconds, transport_state::PendingResults};
 use milena_protocol::{ProduceRequest, ProducedTopic};
 use milena_reasons::Reason;
-use milena_replicas::{Acks, Partition, PartitionError, ProduceVersion, Produced, Waiter};
+use milena_replicas::{Acks, Append, Partition, PartitionError, ProduceVersion, Produced, Waiter};
 use tokio::time::Instant;
 
 use super::{Call, CallError, throttle};
@@ -64,8 +64,8 @@ enum Step {
     CheckOrder,
     /// Ask the transaction coordinator to verify or add these partitions, and append.
     JoinTransaction(Box<Membership>),
-    /// Append, proxy or reject the batches with [`Destination::Diverted`].
-    Divert,
+    /// Append, proxy or reject the batches with [`Destination::Deferred`].
+    ResolveDeferred,
     /// Wait for the acknowledgments.
     Wait,
     /// Close the connection without a response, so that the client retries its batches in order.
@@ -73,7 +73,7 @@ enum Step {
 }
 
 /// A Produce request whose response is not yet written.
-pub struct Appended {
+pub struct ProduceCall {
     call: Call,
     request: ProduceRequest,
     /// The topics of `request`, once its frame is released.
@@ -83,7 +83,7 @@ pub struct Appended {
     outcomes: Outcomes,
     /// Number of entries at the start of `outcomes` that no longer wait for the local log.
     settled: usize,
-    /// Whether the diverted batches have already passed the producer budget together.
+    /// Whether the deferred batches have already passed the producer budget together.
     is_admitted: bool,
     arrived_at: Instant,
     deadline: Instant,
@@ -95,18 +95,18 @@ pub struct Appended {
     forwarded: Vec<(Vec<usize>, PendingResults)>,
 }
 
-impl Appended {
+impl ProduceCall {
     /// Starts a request, and appends its records unless a step has to wait.
     ///
     /// # Errors
     /// Fails if the request is malformed or too large. Nothing is appended then.
-    pub fn from_request(call: Call, body: Bytes, outcomes: Outcomes) -> Result<Appended, CallError> {
+    pub fn from_request(call: Call, body: Bytes, outcomes: Outcomes) -> Result<ProduceCall, CallError> {
         let request = ProduceRequest::read(call.head.api_version, body)?;
         // Only check that the parsed request fits the memory limit per request. Do not reserve that memory:
         // while the request waits for replication, its raw bytes already count against the memory budget for
         // queued requests.
         call.memory.check_size(request.memory_bytes).map_err(|error| call.record_too_large(error))?;
-        let mut produce = Appended::new(call, request, outcomes);
+        let mut produce = ProduceCall::new(call, request, outcomes);
         if !authorization::needs_prefetch(&produce.call, &produce.request) {
             produce.next = produce.begin();
         }
@@ -116,12 +116,12 @@ impl Appended {
         Ok(produce)
     }
 
-    fn new(call: Call, request: ProduceRequest, outcomes: Outcomes) -> Appended {
+    fn new(call: Call, request: ProduceRequest, outcomes: Outcomes) -> ProduceCall {
         // The timeout is not capped at `MAX_WAIT`: the records may still be committed, so an earlier error
         // would be wrong.
         let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
         let arrived_at = Instant::now();
-        Appended {
+        ProduceCall {
             call,
             request,
             released_topics: Vec::new(),
@@ -137,13 +137,18 @@ impl Appended {
         }
     }
 
+    /// Returns the replicas that must have the records. `acks=0` appends under the same conditions as `acks=1`.
+    fn acks(&self) -> Acks {
+        if self.request.acks == -1 { Acks::All } else { Acks::Leader }
+    }
+
     fn begin(&mut self) -> Step {
         let view = self.call.node.view();
         self.authorize(&view);
         if self.route(&view) { Step::Forward } else { self.begin_append() }
     }
 
-    /// Returns whether the request only waits for its acknowledgments. Otherwise, call [`Appended::dispatch`].
+    /// Returns whether the request only waits for its acknowledgments. Otherwise, call [`ProduceCall::dispatch`].
     pub(crate) fn is_dispatched(&self) -> bool {
         matches!(self.next, Step::Wait)
     }
@@ -151,17 +156,6 @@ impl Appended {
     /// Continues until each batch is appended, rejected or on its way. `proxy` belongs to the connection. If the
     /// request is still not dispatched afterward, it has had no effect, and the connection must be closed.
     pub(crate) async fn dispatch(&mut self, broker: &Broker, proxy: &mut Option<Box<ProduceProxy>>) {
-        self.join_transaction(&broker.coordinators).await;
-        if self.is_diverted() {
-            let proxy = proxy.get_or_insert_default();
-            Box::pin(self.divert(proxy, &broker.mirrors, &broker.coordinators, &broker.schemas)).await;
-        }
-        self.record_failures();
-    }
-
-    /// Takes the steps that [`Appended::from_request`] had to leave, up to and including the append that follows
-    /// the transaction coordinator's response. Only [`Appended::divert`] can remain.
-    pub async fn join_transaction(&mut self, coordinators: &Coordinators) {
         loop {
             self.next = match &self.next {
                 Step::Authorize => {
@@ -170,14 +164,18 @@ impl Appended {
                 }
                 Step::Forward => self.forward().await,
                 Step::CheckOrder => {
-                    Box::pin(self.check_order(coordinators.peers())).await;
+                    Box::pin(self.check_order(&broker.peers)).await;
                     self.join_or_append()
                 }
                 Step::JoinTransaction(membership) => {
-                    let errors = join(coordinators, membership).await;
+                    let errors = join(&broker.coordinators, membership).await;
                     self.append(&errors)
                 }
-                Step::Divert | Step::Wait | Step::Disconnect => return,
+                Step::ResolveDeferred => {
+                    Box::pin(self.resolve_deferred(broker, proxy.get_or_insert_default())).await;
+                    Step::Wait
+                }
+                Step::Wait | Step::Disconnect => return self.record_failures(),
             };
         }
     }
@@ -199,12 +197,12 @@ impl Appended {
     /// Appends the batches with [`Destination::Log`], except those that have one of the coordinator's `errors`.
     fn append(&mut self, errors: &Codes) -> Step {
         aside(self.outcomes.0.len() > MANY_BATCHES, || self.append_batches(errors));
-        if self.outcomes.routed().next().is_some() { Step::Divert } else { Step::Wait }
+        if self.outcomes.routed().next().is_some() { Step::ResolveDeferred } else { Step::Wait }
     }
 
     fn append_batches(&mut self, errors: &Codes) {
-        self.divert_together();
-        let (call, acks) = (&self.call, self.request.acks);
+        self.defer_together();
+        let (call, acks) = (&self.call, self.acks());
         let groups =
             self.outcomes.0.chunk_by_mut(|first, second| budget::share_admission(call, first, second));
         for outcome in groups.flat_map(|outcomes| budget::admit(call, outcomes)) {
@@ -216,7 +214,9 @@ impl Appended {
             };
             match result {
                 Ok(produced) => *outcome = Outcome::Appended(replica.clone(), produced),
-                Err(error) if error.is_diverted => *destination = Destination::Diverted,
+                Err(PartitionError { deferral: Some(deferral), .. }) => {
+                    *destination = Destination::Deferred(deferral)
+                }
                 Err(error) => *outcome = Outcome::Rejected(error),
             }
         }
@@ -284,18 +284,12 @@ impl Appended {
 
     /// Waits until each partition has satisfied `acks`, has failed, or has timed out. This method is cancel
     /// safe.
-    pub async fn acknowledged(&mut self, waiter: &Arc<Waiter>) {
-        self.acknowledged_with(waiter, &mut LazyTimer::default()).await;
-    }
-
-    /// Like [`Appended::acknowledged`], with a timer that the connection reuses for all its requests.
-    pub(crate) async fn acknowledged_with(&mut self, waiter: &Arc<Waiter>, timer: &mut LazyTimer) {
+    pub(crate) async fn acknowledged(&mut self, waiter: &Arc<Waiter>, timer: &mut LazyTimer) {
         self.await_proxied().await;
-        let acks = match self.request.acks {
-            0 => return,
-            1 => Acks::Leader,
-            _ => Acks::All,
-        };
+        if self.request.acks == 0 {
+            return;
+        }
+        let acks = self.acks();
         while let Some(outcome) = self.outcomes.0.get_mut(self.settled) {
             if let Outcome::Appended(replica, produced) = outcome {
                 let acknowledged = match replica.acknowledgement(produced, acks) {
@@ -320,7 +314,7 @@ fn append_batch(
     call: &Call,
     replica: &Partition,
     records: &Bytes,
-    acks: i16,
+    acks: Acks,
     guard: Guard,
     registry: Freshness,
 ) -> Result<Produced, PartitionError> {
@@ -329,14 +323,12 @@ fn append_batch(
     let source = call.forwarded.as_ref().and_then(|forwarded| forwarded.source.as_ref());
     // Brokers themselves produce only the dead-letter records of share groups, which need no schema.
     let is_dead_letter = call.peer().is_broker() && call.forwarded.is_none();
-    let produced = replica
-        .produce_from(records.clone(), source, acks == -1, version, guard, &|demands, batch| {
-            match is_dead_letter {
-                true => Ok(()),
-                false => check_records(&call.node, replica, demands, batch, registry),
-            }
-        })
-        .map_err(|error| transactions::to_recoverable_error(call, error))?;
+    let check = |validation, batch: &milena_records::Batch<'_>| {
+        check_records(&call.node, replica, validation, batch, registry)
+    };
+    let check_schemas = (!is_dead_letter).then_some(&check as _);
+    let append = Append { records: records.clone(), acks, version, guard, source, check_schemas };
+    let produced = replica.append(append).map_err(|error| transactions::to_recoverable_error(call, error))?;
     // A forwarded batch was counted by its ingress.
     if call.forwarded.is_none() {
         call.count_produced(replica, produced.bytes);

@@ -138,6 +138,6 @@ async fn new_leader_rejects_unverified_transactional_records() {
     show(&broker, &[("a", 1, Some(&a)), ("b", 1, None)]);
     let begun = api::begin_produce(&broker.node, &client(), frame(12, &request), Default::default());
     show(&broker, &[("a", 1, Some(&a)), ("b", 1, Some(&b))]);
-    begun.unwrap().join_transaction(&broker.coordinators).await;
+    begun.unwrap().dispatch(&broker, &mut None).await;
     assert_eq!(b.reader().log_end_offset(), end);
 }

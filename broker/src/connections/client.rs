@@ -233,7 +233,7 @@ impl Client {
     /// Takes the steps of a Produce request that have to wait, and responds to earlier requests in the meantime.
     async fn dispatch(
         &mut self,
-        request: &mut api::Appended,
+        request: &mut api::ProduceCall,
         bytes: usize,
         memory: &mut Option<OwnedSemaphorePermit>,
     ) -> io::Result<()> {

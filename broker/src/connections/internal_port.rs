@@ -11,7 +11,7 @@ use milena_cluster_protocol::{
     Member, Request, isr_changes, lag, log_ends, packs, repair, restore_points, schemas,
 };
 use milena_coordinators_io::handle_lag_request;
-use milena_net::{Connection, ConnectionLimits, Connections, FairShare, Listener, Slot};
+use milena_net::{Connection, ConnectionLimits, Connections, FairShare, LazyTimer, Listener, Slot};
 use milena_node::{
     auth::Requester,
     write::{write_bytes, write_frame},
@@ -205,10 +205,10 @@ async fn handle_broker_request(
     let requester = Requester::new(connection.peer().clone());
     // A broker sends Produce to another broker only to write to a share group's dead-letter topic.
     if api::is_produce(&frame) {
-        let appended = api::begin_produce(&broker.node, &requester, frame, api::Outcomes::default());
-        let (mut appended, mut response) = (appended.map_err(invalid)?, Vec::new());
-        appended.acknowledged(&Arc::default()).await;
-        appended.answer(&mut response).map_err(invalid)?;
+        let produce = api::begin_produce(&broker.node, &requester, frame, api::Outcomes::default());
+        let (mut produce, mut response) = (produce.map_err(invalid)?, Vec::new());
+        produce.acknowledged(&Arc::default(), &mut LazyTimer::default()).await;
+        produce.respond(&mut response, &mut api::SequenceGaps::default()).map_err(invalid)?;
         return write_bytes(connection, &broker.node, &response).await;
     }
     let response = api::answer(broker, &requester, frame).await.map_err(invalid)?;

@@ -8,7 +8,7 @@ use milena_node::{memory, metrics::RequestTimer};
 use milena_replicas::Waiter;
 use tokio::sync::OwnedSemaphorePermit;
 
-use crate::api::{Appended, CallError, Outcomes, SequenceGaps};
+use crate::api::{CallError, Outcomes, ProduceCall, SequenceGaps};
 
 /// Maximum number of pending requests that were appended locally. At this limit, the connection is not read.
 const MAX_WAITING_PRODUCES: usize = 16;
@@ -34,7 +34,7 @@ pub struct Pipeline {
 }
 
 struct Waiting {
-    request: Appended,
+    request: ProduceCall,
     timer: RequestTimer,
     /// Size of the request if it was forwarded.
     forwarded_bytes: Option<usize>,
@@ -66,7 +66,7 @@ impl Pipeline {
     /// Queues a request of `bytes` bytes.
     pub fn push(
         &mut self,
-        request: Appended,
+        request: ProduceCall,
         bytes: usize,
         timer: RequestTimer,
         memory: Option<OwnedSemaphorePermit>,
@@ -93,7 +93,7 @@ impl Pipeline {
     /// Completes when the oldest request can be answered; never completes if the queue is empty. Cancel safe.
     pub async fn ready(&mut self) {
         match self.waiting.front_mut() {
-            Some(first) => first.request.acknowledged_with(&self.waiter, &mut self.timeout).await,
+            Some(first) => first.request.acknowledged(&self.waiter, &mut self.timeout).await,
             None => pending().await,
         }
     }
@@ -112,7 +112,7 @@ impl Pipeline {
             Some(bytes) => self.forwarded_bytes -= bytes,
             None => self.local -= 1,
         }
-        self.outcomes = first.request.answer_with(&mut self.frame, &mut self.gaps)?;
+        self.outcomes = first.request.respond(&mut self.frame, &mut self.gaps)?;
         Ok(Some((&self.frame, first.timer)))
     }
 }

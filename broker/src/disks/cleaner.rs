@@ -310,7 +310,7 @@ mod tests {
         Arc::get_mut(&mut long).unwrap().index = 1;
         let mut batch = BatchBuilder::new(0);
         batch.append(0, Some(b"key"), Some(b"value"), &[]).unwrap();
-        short.write_coordinator_batch(&batch.build().unwrap()).unwrap();
+        short.write_test_batch(&batch.build().unwrap()).unwrap();
         short.with_log(|log| log.roll(0).unwrap());
         let (mut hosted, open) = (Hosted::default(), [(0, short.clone()), (1, long.clone())].into());
         hosted.put(short.topic_id, Arc::new(HostedTopic { open, ..HostedTopic::default() }));

@@ -5,7 +5,7 @@ use std::{path::Path, sync::Arc, time::Duration};
 
 use milena_isolation::Job;
 use milena_node::node::Node;
-use milena_node::retention::{expire_producers, expire_producers_since, is_short_of_producer_memory, retain};
+use milena_node::retention::{expire_producers, is_short_of_producer_memory, retain};
 use milena_replicas::{Partition, clock};
 use milena_storage::{Log, LogDir, LogDirs, StorageError, TopicPartition, clock as doubts};
 use tracing::{error, info};
@@ -77,13 +77,13 @@ impl Housekeeping {
         self.since_urgent_expiration += passed;
         let since_ms = self.expired_until_ms;
         if self.since_expiration >= node.config().producer_id_expiration_check {
-            if self.expiration.start(with_node(node, expire_producers)) {
+            if self.expiration.start(with_node(node, |node| expire_producers(node, i64::MIN))) {
                 self.since_expiration = Duration::ZERO;
                 self.expired_until_ms = expiration_cutoff_ms(node);
             }
         } else if self.since_urgent_expiration >= URGENT_EXPIRATION_INTERVAL
             && is_short_of_producer_memory()
-            && self.expiration.start(with_node(node, move |node| expire_producers_since(node, since_ms)))
+            && self.expiration.start(with_node(node, move |node| expire_producers(node, since_ms)))
         {
             self.since_urgent_expiration = Duration::ZERO;
         }

@@ -7,7 +7,7 @@ use milena_config::{SchemaValidation, SubjectStrategy};
 use milena_node::node::Node;
 use milena_records::{Batch, Record, RecordFault, RecordsError, RefusedRecords};
 use milena_registry::{SchemaId, Strategy};
-use milena_replicas::{Partition, PartitionError, clock::steady_ms};
+use milena_replicas::{Deferral, Partition, PartitionError, clock::steady_ms};
 use milena_schemas::wire;
 use tokio::time::timeout;
 
@@ -65,7 +65,7 @@ pub fn check_records(
 ) -> Result<(), PartitionError> {
     let (index, shared) = (replica.index, &node.schemas);
     if freshness == Freshness::Unchecked && steady_ms() >= shared.trusted_until_ms.load(Ordering::Relaxed) {
-        return Err(PartitionError::diverted(index));
+        return Err(PartitionError::deferred(index, Deferral::Schemas));
     }
     let unreadable = |error: RecordsError| PartitionError::records(index, &error);
     let (snapshot, records) =
@@ -99,7 +99,7 @@ pub fn check_records(
         }
     }
     match freshness {
-        Freshness::Unchecked if may_be_new => Err(PartitionError::diverted(index)),
+        Freshness::Unchecked if may_be_new => Err(PartitionError::deferred(index, Deferral::Schemas)),
         Freshness::Old if may_be_new => {
             let message = "cannot validate schemas: the topic _schemas is unavailable";
             Err(PartitionError::new(index, ResponseError::NotEnoughReplicas, message))

@@ -53,7 +53,8 @@ pub fn write_records(
     }
     let batch = build(writes).map_err(|error| PartitionError::records(partition.index, &error))?;
     let transaction = writes.first().and_then(|write| write.transaction);
-    partition.write_guarded_batch(&batch, transaction.map_or(Guard::Epoch, |transaction| transaction.guard))
+    partition
+        .write_coordinator_batch(&batch, transaction.map_or(Guard::Epoch, |transaction| transaction.guard))
 }
 
 fn build(writes: &[Write]) -> Result<Bytes, RecordsError> {

@@ -71,19 +71,16 @@ pub fn retain(replica: &Arc<Partition>) {
 ///
 /// While memory for producer state is short, also drops producers whose last transaction ended more than
 /// `transaction.max.timeout.ms` ago. They have no batch to retry, and their coordinator fences them.
-pub fn expire_producers(node: &Node) {
-    expire_producers_since(node, i64::MIN);
-}
-
-/// Like [`expire_producers`], but does not count producers as idle whose last timestamp is before `since_ms`.
-pub fn expire_producers_since(node: &Node, since_ms: i64) {
+///
+/// Producers whose last timestamp is before `since_ms` do not count as idle.
+pub fn expire_producers(node: &Node, since_ms: i64) {
     let (config, now_ms) = (node.config(), clock::now_ms());
     let reclaims = is_short_of_producer_memory() && config.transaction_verification;
     let age_ms = config.transaction_max_timeout_ms.max(MIN_RETRY_WINDOW_MS);
     node.failed_batches.prune(&node.view());
     for replica in node.view().hosted.replicas() {
         replica.with_log(|log| {
-            log.expire_producers_since(since_ms, now_ms);
+            log.expire_producers(since_ms, now_ms);
             if reclaims && !replica.is_mirrored() {
                 log.expire_finished_transactions(now_ms, age_ms.into());
             }

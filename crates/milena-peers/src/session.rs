@@ -451,7 +451,7 @@ mod tests {
         follower.frames.next(&follower.connection).await.unwrap();
         follower.has(1).await;
         follower.wait_for_high_watermark(1).await;
-        partition.write_coordinator_batch(&one_record()).unwrap();
+        partition.write_test_batch(&one_record()).unwrap();
         follower.has(2).await;
         let begun = Instant::now();
         follower.wait_for_high_watermark(2).await;

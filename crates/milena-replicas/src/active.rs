@@ -181,7 +181,7 @@ mod tests {
         fetch(&partition, 1, 2);
         assert_eq!(visits(&hosted), [1, 0, 0]);
         for _ in 0..2 {
-            partition.write_coordinator_batch(&one_record()).unwrap();
+            partition.write_test_batch(&one_record()).unwrap();
         }
         assert_eq!(visits(&hosted), [1, 1, 1]);
         fetch(&partition, 3, 6);

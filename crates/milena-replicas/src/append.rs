@@ -16,7 +16,7 @@ use milena_replication::Replica;
 use milena_storage::{AppendInfo, LogReader, Origin, ProducerError, StorageError};
 
 use super::{
-    ObjectBytes, ObjectRange, Partition, PartitionError, Waiter,
+    Deferral, ObjectBytes, ObjectRange, Partition, PartitionError, Waiter,
     accept::{AcceptedBatch, ProduceVersion, accept, is_long},
     follower_slots::FollowerSlot,
     guard,
@@ -52,6 +52,32 @@ pub enum Acks {
     All,
 }
 
+/// Checks a batch against the schemas that its topic requires.
+type SchemaCheck<'a> = &'a dyn Fn(SchemaValidation, &Batch<'_>) -> Result<(), PartitionError>;
+
+/// A producer's batch, with the conditions of its append.
+pub struct Append<'a> {
+    /// The batch as the producer sent it.
+    pub records: Bytes,
+    /// With [`Acks::All`], the append requires `min.insync.replicas`.
+    pub acks: Acks,
+    /// The version of the Produce request.
+    pub version: ProduceVersion,
+    /// The check that rejects a transactional batch whose transaction has ended.
+    pub guard: Guard,
+    /// The transport object that contains `records`, from which followers in other zones can read them.
+    pub source: Option<&'a ObjectBytes>,
+    /// The check for topics that require schemas, or `None` if the batch is exempt.
+    pub check_schemas: Option<SchemaCheck<'a>>,
+}
+
+impl Append<'_> {
+    /// Describes a batch that is checked against neither a transaction nor schemas.
+    pub fn new(records: Bytes, acks: Acks, version: ProduceVersion) -> Self {
+        Append { records, acks, version, guard: Guard::Epoch, source: None, check_schemas: None }
+    }
+}
+
 /// Optional parameters of a leader's append.
 #[derive(Clone, Copy, Default)]
 pub(super) struct AppendOptions {
@@ -73,23 +99,6 @@ pub(super) fn marker_batch(marker: Marker) -> Result<Bytes, milena_records::Reco
 }
 
 impl Partition {
-    /// Appends a producer's batch. `all` is true for `acks=all`. If the topic requires schema validation,
-    /// `check_schemas` can reject the batch.
-    ///
-    /// # Errors
-    /// NOT_LEADER_OR_FOLLOWER, NOT_ENOUGH_REPLICAS, invalid records or a storage error. A transactional batch
-    /// also fails if it does not pass the check that `guard` selects.
-    pub fn produce_checked(
-        &self,
-        records: Bytes,
-        all: bool,
-        version: ProduceVersion,
-        guard: Guard,
-        check_schemas: &dyn Fn(SchemaValidation, &Batch<'_>) -> Result<(), PartitionError>,
-    ) -> Result<Produced, PartitionError> {
-        self.produce_from(records, None, all, version, guard, check_schemas)
-    }
-
     /// Validates a producer's records without appending them, and converts them to the topic's format.
     ///
     /// # Errors
@@ -128,34 +137,27 @@ impl Partition {
         result
     }
 
-    /// Like [`Partition::produce_checked`]. If `records` is a part of `source`, followers in other zones can
-    /// read the batch from the bucket.
+    /// Validates a producer's batch and appends it.
     ///
     /// # Errors
-    /// As [`Partition::produce_checked`].
-    pub fn produce_from(
-        &self,
-        records: Bytes,
-        source: Option<&ObjectBytes>,
-        all: bool,
-        version: ProduceVersion,
-        guard: Guard,
-        check_schemas: &dyn Fn(SchemaValidation, &Batch<'_>) -> Result<(), PartitionError>,
-    ) -> Result<Produced, PartitionError> {
+    /// NOT_LEADER_OR_FOLLOWER, NOT_ENOUGH_REPLICAS, invalid records or a storage error. A transactional batch
+    /// also fails if it does not pass the check that [`Append::guard`] selects.
+    pub fn append(&self, append: Append<'_>) -> Result<Produced, PartitionError> {
+        let Append { records, acks, version, guard, source, check_schemas } = append;
         // Check leadership before validating the records. Clients retry often while they look for a new
         // leader, and validating each retry would waste CPU time.
         if !self.is_leader() {
             return Err(self.not_leader());
         }
         if self.is_mirrored() {
-            return Err(PartitionError::diverted(self.index));
+            return Err(PartitionError::deferred(self.index, Deferral::Mirror));
         }
         let now_ms = clock::now_ms();
         let config = self.config.load();
         let accepted = self.accept(records, &config, version, now_ms)?;
-        if let Some(demands) = config.schemas {
+        if let Some((validation, check_schemas)) = config.schemas.zip(check_schemas) {
             compute(accepted.bytes.len() > LONG_SCHEMA_CHECK_BYTES, || {
-                check_schemas(demands, &accepted.batch())
+                check_schemas(validation, &accepted.batch())
             })?;
         }
         let options = AppendOptions {
@@ -163,14 +165,14 @@ impl Partition {
             source: source.and_then(|source| source.locate(&accepted.bytes)),
             restarts_sequence: version.restarts_sequence(&accepted.header),
         };
-        watched(|| self.write_as_leader(&accepted.batch(), Origin::Client, guard, all, now_ms, options))
+        watched(|| self.write_as_leader(&accepted.batch(), Origin::Client, guard, acks, now_ms, options))
     }
 
     /// Appends a batch only if this broker leads in `leader_epoch` and the log ends at `end`. This is a
     /// compare-and-swap for a writer whose decision depends on the whole log.
     ///
     /// # Errors
-    /// As [`Partition::produce_checked`], and NOT_LEADER_OR_FOLLOWER if the epoch or end offset differs.
+    /// As [`Partition::append`], and NOT_LEADER_OR_FOLLOWER if the epoch or end offset differs.
     pub fn append_behind(
         &self,
         batch: &[u8],
@@ -179,30 +181,24 @@ impl Partition {
     ) -> Result<Produced, PartitionError> {
         let batch = Batch::parse(batch).map_err(|error| PartitionError::records(self.index, &error))?;
         let options = AppendOptions { expected: Some((leader_epoch, end)), ..AppendOptions::default() };
-        watched(|| self.write_as_leader(&batch, Origin::Client, Guard::Epoch, true, clock::now_ms(), options))
+        watched(|| {
+            self.write_as_leader(&batch, Origin::Client, Guard::Epoch, Acks::All, clock::now_ms(), options)
+        })
     }
 
-    /// Appends a batch that a coordinator on this broker wrote.
+    /// Appends a batch that a coordinator on this broker wrote. `guard` selects the check that rejects a
+    /// transactional batch whose transaction has already ended.
     ///
     /// # Errors
-    /// As [`Partition::produce_checked`].
-    pub fn write_coordinator_batch(&self, batch: &[u8]) -> Result<Produced, PartitionError> {
-        self.write_guarded_batch(batch, Guard::Epoch)
-    }
-
-    /// Like [`Partition::write_coordinator_batch`], but for a transactional batch. `guard` selects the check
-    /// that rejects the batch if its transaction has already ended.
-    ///
-    /// # Errors
-    /// As [`Partition::produce_checked`].
-    pub fn write_guarded_batch(&self, batch: &[u8], guard: Guard) -> Result<Produced, PartitionError> {
+    /// As [`Partition::append`].
+    pub fn write_coordinator_batch(&self, batch: &[u8], guard: Guard) -> Result<Produced, PartitionError> {
         let batch = Batch::parse(batch).map_err(|error| PartitionError::records(self.index, &error))?;
         watched(|| {
             self.write_as_leader(
                 &batch,
                 Origin::Coordinator,
                 guard,
-                true,
+                Acks::All,
                 clock::now_ms(),
                 AppendOptions::default(),
             )
@@ -212,11 +208,14 @@ impl Partition {
     /// Appends the marker that ends a producer's transaction in this partition.
     ///
     /// # Errors
-    /// As [`Partition::produce_checked`], and INVALID_PRODUCER_EPOCH or TRANSACTION_COORDINATOR_FENCED for a stale
+    /// As [`Partition::append`], and INVALID_PRODUCER_EPOCH or TRANSACTION_COORDINATOR_FENCED for a stale
     /// marker.
     pub fn write_marker(&self, marker: Marker) -> Result<Produced, PartitionError> {
         let built = marker_batch(marker);
-        self.write_coordinator_batch(&built.map_err(|error| PartitionError::records(self.index, &error))?)
+        self.write_coordinator_batch(
+            &built.map_err(|error| PartitionError::records(self.index, &error))?,
+            Guard::Epoch,
+        )
     }
 
     /// Returns the guard for a transaction's first append to this partition. The guard makes the append fail
@@ -264,13 +263,13 @@ impl Partition {
         batch: &Batch<'_>,
         origin: Origin,
         guard: Guard,
-        all: bool,
+        acks: Acks,
         now_ms: i64,
         AppendOptions { expected, source, restarts_sequence }: AppendOptions,
     ) -> Result<Produced, PartitionError> {
         let mut log = self.log.lock();
         let Some(open) = &mut *log else { return Err(self.not_leader()) };
-        let epoch = self.epoch_to_append_in(all)?;
+        let epoch = self.epoch_to_append_in(acks)?;
         if expected.is_some_and(|expected| expected != (epoch, self.reader().log_end_offset())) {
             return Err(self.error(
                 ResponseError::NotLeaderOrFollower,
@@ -278,7 +277,7 @@ impl Partition {
             ));
         }
         if !self.mirroring.admits(&batch.header, origin, open.producers()) {
-            return Err(PartitionError::diverted(self.index));
+            return Err(PartitionError::deferred(self.index, Deferral::Mirror));
         }
         if !guard::admits(guard, &batch.header, open.producers(), epoch) {
             return Err(match guard {
@@ -342,14 +341,14 @@ impl Partition {
         })
     }
 
-    /// Returns the leader epoch for an append. If `all` is true (`acks=all`), also enforces
+    /// Returns the leader epoch for an append. With [`Acks::All`], also enforces
     /// `min.insync.replicas`. Every writer calls this, so nobody appends to a held log (safety rule 20).
-    pub(super) fn epoch_to_append_in(&self, all: bool) -> Result<i32, PartitionError> {
+    pub(super) fn epoch_to_append_in(&self, acks: Acks) -> Result<i32, PartitionError> {
         let replica = self.replica.lock();
         let Some(leader) = replica.leader().filter(|_| !self.is_held()) else {
             return Err(self.not_leader());
         };
-        if all && !leader.has_enough_in_sync() {
+        if acks == Acks::All && !leader.has_enough_in_sync() {
             let message = "fewer replicas are in sync than min.insync.replicas requires";
             return Err(self.error(ResponseError::NotEnoughReplicas, message));
         }

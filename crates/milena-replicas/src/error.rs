@@ -22,9 +22,17 @@ pub struct PartitionError {
     pub records: Vec<(i32, RecordFault)>,
     /// The log start offset, or -1 if it does not apply. Producers use it to interpret UNKNOWN_PRODUCER_ID.
     pub log_start_offset: i64,
-    /// Whether the write is handled later instead of failing: it must be proxied to a mirror's source
-    /// cluster, or must wait for a cutover, a failback or a refresh of the schema registry cache.
-    pub is_diverted: bool,
+    /// Why Produce handles the write later instead of failing it.
+    pub deferral: Option<Deferral>,
+}
+
+/// The reason why a batch cannot be appended at once.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Deferral {
+    /// The batch must be proxied to a mirror's source cluster, or must wait for a cutover or failback.
+    Mirror,
+    /// The batch must wait for a refresh of the cached schemas.
+    Schemas,
 }
 
 impl PartitionError {
@@ -37,16 +45,20 @@ impl PartitionError {
             leader: None,
             records: Vec::new(),
             log_start_offset: -1,
-            is_diverted: false,
+            deferral: None,
         }
     }
 
-    /// Returns the retriable error for a write to a partition that is being mirrored, or whose writes are
-    /// paused for a mirror's failback.
-    pub fn diverted(partition: i32) -> PartitionError {
-        let message = "the partition belongs to a KafkaMirror and does not accept writes at the moment";
+    /// Returns the retriable error for a batch that cannot be appended at once.
+    pub fn deferred(partition: i32, deferral: Deferral) -> PartitionError {
+        let message = match deferral {
+            Deferral::Mirror => {
+                "the partition belongs to a KafkaMirror and does not accept writes at the moment"
+            }
+            Deferral::Schemas => "the broker has not read the newest schemas yet",
+        };
         let error = PartitionError::new(partition, ResponseError::NotEnoughReplicas, message);
-        PartitionError { is_diverted: true, ..error }
+        PartitionError { deferral: Some(deferral), ..error }
     }
 
     /// Returns TOPIC_AUTHORIZATION_FAILED.

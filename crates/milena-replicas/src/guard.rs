@@ -35,7 +35,7 @@ mod tests {
 
     use super::*;
     use crate::{
-        Partition, ProduceVersion, Produced,
+        Acks, Append, Partition, ProduceVersion, Produced,
         testing::{PRODUCER, end_transaction, leads},
     };
 
@@ -44,7 +44,7 @@ mod tests {
         batch.append(0, None, Some(b"one"), &[]).unwrap();
         let records: Bytes = batch.build().unwrap();
         partition
-            .produce_checked(records, false, ProduceVersion(9), guard, &|_, _| Ok(()))
+            .append(Append { guard, ..Append::new(records, Acks::Leader, ProduceVersion(9)) })
             .map_err(|error| error.code)
     }
 

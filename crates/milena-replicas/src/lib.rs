@@ -55,10 +55,10 @@ mod watch;
 
 pub use accept::ProduceVersion;
 pub use active::ActiveReplicas;
-pub use append::{Acks, Produced};
+pub use append::{Acks, Append, Produced};
 pub use damage::{Damage, RepairState};
 pub use empty_batches::SkipBudget;
-pub use error::PartitionError;
+pub use error::{Deferral, PartitionError};
 pub use follow::Taken;
 pub use follower_slots::{FollowerSlot, Signal};
 pub use hosted::{Hosted, HostedTopic};

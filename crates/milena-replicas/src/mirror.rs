@@ -86,7 +86,7 @@ impl Partition {
 
     /// Returns whether client writes may have to be proxied to a mirror's source cluster, or paused for a
     /// failback.
-    pub fn diverts_writes(&self) -> bool {
+    pub fn defers_writes(&self) -> bool {
         self.is_mirrored() || self.mirroring.hold.load(Ordering::Acquire) != Hold::Nothing as u8
     }
 
@@ -192,7 +192,8 @@ impl Partition {
         watched(|| {
             let mut log = self.log.lock();
             let Some(open) = &mut *log else { return Err(self.not_leader()) };
-            let found = (self.epoch_to_append_in(false)?, self.is_mirrored(), open.log_end_offset());
+            let found =
+                (self.epoch_to_append_in(super::Acks::Leader)?, self.is_mirrored(), open.log_end_offset());
             if found != (leader_epoch, true, end) {
                 return Err(self.error(
                     ResponseError::FencedLeaderEpoch,
@@ -238,13 +239,12 @@ fn restart_log(log: &mut Log, start: i64, leader_epoch: i32, now_ms: i64) -> Res
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
-    use milena_coordinators::Guard;
     use milena_records::BatchBuilder;
     use milena_replication::Source;
 
     use super::*;
     use crate::{
-        ProduceVersion,
+        Acks, Append, Deferral, ProduceVersion,
         testing::{ME, PRODUCER, end_transaction, leads, one_record},
     };
 
@@ -260,10 +260,12 @@ mod tests {
         batch.build().unwrap()
     }
 
-    fn is_diverted(partition: &Partition, records: Bytes) -> bool {
-        let produced =
-            partition.produce_checked(records, false, ProduceVersion(9), Guard::Epoch, &|_, _| Ok(()));
-        produced.err().inspect(|error| assert!(error.is_diverted, "{error}")).is_some()
+    fn is_deferred(partition: &Partition, records: Bytes) -> bool {
+        let produced = partition.append(Append::new(records, Acks::Leader, ProduceVersion(9)));
+        produced
+            .err()
+            .inspect(|error| assert_eq!(error.deferral, Some(Deferral::Mirror), "{error}"))
+            .is_some()
     }
 
     #[test]
@@ -272,8 +274,8 @@ mod tests {
         let has_retention = || partition.with_log(|log| log.config().cleanup_delete).unwrap();
         assert!(partition.store_mirrored(&fetched(1), 1, 5).is_err());
         set_mirror(&partition, 8, " mirror=old");
-        assert!(is_diverted(&partition, one_record()) && !has_retention());
-        assert!(partition.write_coordinator_batch(&one_record()).unwrap_err().is_diverted);
+        assert!(is_deferred(&partition, one_record()) && !has_retention());
+        assert!(partition.write_test_batch(&one_record()).unwrap_err().deferral.is_some());
         assert!(partition.delete_records(1).is_err());
         assert!(partition.store_mirrored(&fetched(7), 7, 5).is_err(), "the log ends elsewhere");
         assert!(partition.store_mirrored(&fetched(7), 1, 4).is_err(), "another leader epoch");
@@ -281,7 +283,7 @@ mod tests {
         assert_eq!(partition.high_watermark(), 8);
         set_mirror(&partition, 9, "");
         assert!(partition.store_mirrored(&fetched(8), 8, 5).is_err());
-        assert!(!is_diverted(&partition, one_record()) && has_retention());
+        assert!(!is_deferred(&partition, one_record()) && has_retention());
         assert_eq!(partition.cut_at(), Some(8));
     }
 
@@ -295,14 +297,14 @@ mod tests {
             batch.build().unwrap()
         };
         partition.hold_writes(Hold::Plain);
-        assert!(is_diverted(&partition, one_record()) && !is_diverted(&partition, transactional(0)));
+        assert!(is_deferred(&partition, one_record()) && !is_deferred(&partition, transactional(0)));
         partition.hold_writes(Hold::All);
-        assert!(!is_diverted(&partition, transactional(1)));
+        assert!(!is_deferred(&partition, transactional(1)));
         assert_eq!(partition.held_end(), None);
         end_transaction(&partition);
-        assert!(is_diverted(&partition, transactional(2)));
+        assert!(is_deferred(&partition, transactional(2)));
         assert_eq!(partition.held_end(), Some(4));
         partition.hold_writes(Hold::Nothing);
-        assert!(!is_diverted(&partition, one_record()));
+        assert!(!is_deferred(&partition, one_record()));
     }
 }

@@ -65,27 +65,19 @@ impl EarlyBatches {
 #[cfg(test)]
 mod tests {
     use kafka_protocol::ResponseError;
-    use milena_coordinators::{
-        Guard,
-        transactions::{Marker, Producer},
-    };
+    use milena_coordinators::transactions::{Marker, Producer};
     use milena_records::BatchBuilder;
 
     use crate::{
-        Partition, ProduceVersion,
+        Acks, Append, Partition, ProduceVersion,
         testing::{leads, leads_in},
     };
 
     fn append(partition: &Partition, version: i16, sequence: i32) -> Result<i64, ResponseError> {
         let mut batch = BatchBuilder::new(0).producer(7, 0, sequence).transactional();
         batch.append(0, None, Some(b"one"), &[]).unwrap();
-        let appended = partition.produce_checked(
-            batch.build().unwrap(),
-            true,
-            ProduceVersion(version),
-            Guard::Epoch,
-            &|_, _| Ok(()),
-        );
+        let appended =
+            partition.append(Append::new(batch.build().unwrap(), Acks::All, ProduceVersion(version)));
         appended.map(|produced| produced.base_offset).map_err(|error| error.code)
     }
 

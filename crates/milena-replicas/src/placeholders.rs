@@ -11,7 +11,7 @@ use milena_replication::Replica;
 use milena_storage::{Log, Origin};
 use tracing::warn;
 
-use super::{Partition, PartitionError, append::AppendOptions, follower_slots::FollowerSlot};
+use super::{Acks, Partition, PartitionError, append::AppendOptions, follower_slots::FollowerSlot};
 use crate::{clock, stalls::watched};
 
 impl Partition {
@@ -80,8 +80,10 @@ impl Partition {
         let (batch, expected) = (Batch::parse(&bytes).map_err(records_error)?, Some((leader_epoch, end)));
         let now_ms = clock::now_ms();
         let options = AppendOptions { expected, ..AppendOptions::default() };
-        watched(|| self.write_as_leader(&batch, Origin::Coordinator, Guard::Epoch, true, now_ms, options))
-            .map(drop)
+        watched(|| {
+            self.write_as_leader(&batch, Origin::Coordinator, Guard::Epoch, Acks::All, now_ms, options)
+        })
+        .map(drop)
     }
 }
 

@@ -238,16 +238,8 @@ impl Partition {
         }
     }
 
-    /// Returns the number of bytes that a fetch would return, without reading them.
-    ///
-    /// # Errors
-    /// As [`Partition::fetch`].
-    pub fn available(&self, from: FetchFrom, max_bytes: usize) -> Result<usize, PartitionError> {
-        self.measure(from, max_bytes).map(|(bytes, _)| bytes)
-    }
-
-    /// Like [`Partition::available`], and also returns whether appends can no longer add to the fetch, because
-    /// it stops at `max_bytes` or at the end of a segment.
+    /// Returns the number of bytes that a fetch would return, without reading them. Also returns whether appends
+    /// can no longer add to the fetch, because it stops at `max_bytes` or at the end of a segment.
     ///
     /// # Errors
     /// As [`Partition::fetch`].

@@ -165,7 +165,7 @@ mod tests {
     fn only_appends_wait_for_the_log_lock() {
         let partition = Arc::new(leads(4));
         partition.act_on(&state(6, &format!("{ME},{OTHER}")), Source::Store);
-        let produced = partition.write_coordinator_batch(&one_record()).unwrap();
+        let produced = partition.write_test_batch(&one_record()).unwrap();
         let writes = partition.log.lock();
         let (others, (done, all_done)) = (partition.clone(), mpsc::channel());
         thread::spawn(move || {
@@ -187,7 +187,7 @@ mod tests {
         let writes = partition.log.lock();
         for _ in 0..4 {
             let partition = partition.clone();
-            runtime.spawn(async move { partition.write_coordinator_batch(&one_record()) });
+            runtime.spawn(async move { partition.write_test_batch(&one_record()) });
             stalls::tests::until_noticed();
         }
         let (done, all_done) = mpsc::channel();
@@ -201,7 +201,7 @@ mod tests {
         for (next, outcome) in [(7, Ok(())), (8, Err(ResponseError::NotLeaderOrFollower))] {
             let partition = leads(4);
             partition.act_on(&state(6, &format!("{ME},{OTHER}")), Source::Store);
-            let produced = partition.write_coordinator_batch(&one_record()).unwrap();
+            let produced = partition.write_test_batch(&one_record()).unwrap();
             let mut waits = Box::pin(partition.replicated(&produced));
             assert!(poll!(&mut waits).is_pending());
             partition.act_on(&state(next, ME), Source::Store);

@@ -106,7 +106,7 @@ mod tests {
         let (view, epoch) = (view_of(&replica), replica.state().leader_epoch);
         assert_eq!(visits(&mut scanner, &view, now), [1, 0]);
         let changes: [(&str, &dyn Fn()); 5] = [
-            ("append", &|| _ = replica.write_coordinator_batch(&one_record()).unwrap()),
+            ("append", &|| _ = replica.write_test_batch(&one_record()).unwrap()),
             ("roll", &|| replica.seal_segment(0)),
             ("log start", &|| replica.drop_below(epoch, 1)),
             ("remote state", &|| replica.propose_remote(epoch, RemoteData::Absent)),

@@ -9,7 +9,7 @@ use std::{
 
 use milena_config::{BrokerConfig, TopicConfig, Values};
 use milena_coordinators::{
-    LogRecord,
+    Guard, LogRecord,
     transactions::{Marker, Producer},
 };
 use milena_crds::partition::PartitionState;
@@ -18,7 +18,17 @@ use milena_replication::Source;
 use milena_storage::{Log, Origin};
 use uuid::Uuid;
 
-use crate::Partition;
+use crate::{Partition, PartitionError, Produced};
+
+impl Partition {
+    /// Appends a batch without validating it.
+    ///
+    /// # Errors
+    /// As [`Partition::append`].
+    pub fn write_test_batch(&self, batch: &[u8]) -> Result<Produced, PartitionError> {
+        self.write_coordinator_batch(batch, Guard::Epoch)
+    }
+}
 
 /// Timeout for a condition that must become true. It is generous, because only a failing test waits this
 /// long.
@@ -74,5 +84,5 @@ pub fn end_transaction(partition: &Partition) {
     let mut batch = BatchBuilder::new(0).producer(PRODUCER.id, PRODUCER.epoch, -1);
     batch = batch.transactional().control();
     batch.append(0, Some(&key), value.as_deref(), &[]).unwrap();
-    partition.write_coordinator_batch(&batch.build().unwrap()).unwrap();
+    partition.write_test_batch(&batch.build().unwrap()).unwrap();
 }

@@ -163,15 +163,11 @@ impl Log {
         &self.producers
     }
 
-    /// Drops the state of idle producers (`producer.id.expiration.ms`).
-    pub fn expire_producers(&mut self, now_ms: i64) {
-        self.expire_producers_since(i64::MIN, now_ms);
-    }
-
-    /// Like [`Log::expire_producers`], but keeps producers whose last timestamp is before `since_ms`.
-    pub fn expire_producers_since(&mut self, since_ms: i64, now_ms: i64) {
+    /// Drops the state of idle producers (`producer.id.expiration.ms`), except those whose last timestamp is
+    /// before `since_ms`.
+    pub fn expire_producers(&mut self, since_ms: i64, now_ms: i64) {
         let now_ms = crate::clock::trusted_now_ms(now_ms);
-        self.producers.expire_since(since_ms, now_ms, self.config.producer_id_expiration_ms);
+        self.producers.expire(since_ms, now_ms, self.config.producer_id_expiration_ms);
     }
 
     /// Drops the state of producers whose last transaction ended more than `age_ms` ago.

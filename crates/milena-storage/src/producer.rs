@@ -308,13 +308,8 @@ impl ProducerState {
     }
 
     /// Drops producers that have been idle for `expiration_ms` and have no open transaction. A producer
-    /// without a timestamp counts as idle from now.
-    pub fn expire(&mut self, now_ms: i64, expiration_ms: i64) {
-        self.expire_since(i64::MIN, now_ms, expiration_ms);
-    }
-
-    /// Like [`ProducerState::expire`], but keeps producers whose last timestamp is before `since_ms`.
-    pub(crate) fn expire_since(&mut self, since_ms: i64, now_ms: i64, expiration_ms: i64) {
+    /// without a timestamp counts as idle from now. Producers whose last timestamp is before `since_ms` are kept.
+    pub fn expire(&mut self, since_ms: i64, now_ms: i64, expiration_ms: i64) {
         self.producers.retain(|_, entry| {
             if entry.last_timestamp < 0 {
                 entry.last_timestamp = now_ms;

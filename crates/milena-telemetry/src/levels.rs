@@ -13,9 +13,6 @@ use tracing_subscriber::{
 /// Log levels by module path. A level also applies to submodules, and the empty path is the root.
 pub type Levels = BTreeMap<String, LevelFilter>;
 
-/// Pairs of a logger name that users may configure and the path of the module that it stands for.
-pub type Aliases = &'static [(&'static str, &'static str)];
-
 /// Modules that are silenced by default. The Kubernetes client logs every failed attempt, whereas its callers
 /// log the outcome once.
 const QUIET_MODULES: [&str; 2] = ["kube_client", "kube_runtime"];
@@ -26,30 +23,13 @@ static FILTER: Mutex<Option<Filter>> = Mutex::new(None);
 struct Filter {
     startup: Levels,
     overrides: Levels,
-    aliases: Aliases,
     handle: reload::Handle<Targets, Registry>,
 }
 
 impl Filter {
     fn in_force(&self) -> Levels {
-        let [startup, overrides] =
-            [&self.startup, &self.overrides].map(|levels| expand(levels, self.aliases));
-        startup.into_iter().chain(overrides).collect()
+        self.startup.clone().into_iter().chain(self.overrides.clone()).collect()
     }
-}
-
-/// Returns the log levels in `given` with logger aliases resolved: a level that is set for an alias is also
-/// set for the Rust module that the alias stands for.
-pub fn expand(given: &Levels, aliases: Aliases) -> Levels {
-    let mut levels = Levels::new();
-    for (module, level) in given.iter().filter(|(module, _)| !module.is_empty()) {
-        for (alias, path) in aliases {
-            let inner = module.strip_prefix(alias).or(alias.starts_with(module).then_some(""));
-            levels.extend(inner.map(|inner| (format!("{path}{inner}"), *level)));
-        }
-    }
-    levels.extend(given.clone());
-    levels
 }
 
 /// Parses a list of levels such as `info,milena_broker::api=debug`.
@@ -65,16 +45,10 @@ pub fn parse(text: &str) -> Result<Levels, ParseError> {
 /// Creates the `tracing` layer that filters this process's log events by level. The levels can be changed at
 /// run time, yet a disabled log statement is as cheap as with a fixed filter.
 pub fn filter(levels: Levels) -> reload::Layer<Targets, Registry> {
-    filter_with_aliases(levels, &[])
-}
-
-/// Like [`filter`], but also accepts the alternative logger names in `aliases`. A level that is set for such
-/// a name, at startup or at run time, applies to the module that the name stands for.
-pub fn filter_with_aliases(levels: Levels, aliases: Aliases) -> reload::Layer<Targets, Registry> {
     let quiet = QUIET_MODULES.map(|module| (module.to_owned(), LevelFilter::OFF));
     let startup: Levels = quiet.into_iter().chain(levels).collect();
-    let (layer, handle) = reload::Layer::new(expand(&startup, aliases).into_iter().collect());
-    *FILTER.lock() = Some(Filter { startup, overrides: Levels::new(), aliases, handle });
+    let (layer, handle) = reload::Layer::new(startup.clone().into_iter().collect());
+    *FILTER.lock() = Some(Filter { startup, overrides: Levels::new(), handle });
     layer
 }
 
@@ -109,9 +83,7 @@ mod tests {
 
     #[test]
     fn module_level_can_be_overridden_and_reset() {
-        tracing_subscriber::registry()
-            .with(filter_with_aliases(parse("info, a::quiet=off").unwrap(), &[("a::old", "new")]))
-            .init();
+        tracing_subscriber::registry().with(filter(parse("info, a::quiet=off").unwrap())).init();
         let debugged = || {
             [
                 enabled!(target: "a::b", Level::DEBUG),
@@ -122,7 +94,6 @@ mod tests {
         assert_eq!(debugged(), [false; 3]);
         change(|levels| *levels = parse("a=debug").unwrap());
         assert_eq!(debugged(), [true, false, false]);
-        assert!(enabled!(target: "new::inner", Level::DEBUG));
         let effective = ["a::b", "a::quiet", "c"].map(|module| level_of(&in_force(), module));
         assert_eq!(effective, [LevelFilter::DEBUG, LevelFilter::OFF, LevelFilter::INFO]);
         change(Levels::clear);

@@ -9,11 +9,11 @@ use milena_protocol::{ProduceRequest, ProducedTopic};
 use milena_records::BatchHeader;
 use milena_replicas::{Partition, PartitionError, View};
 
-use super::{Appended, BY_TOPIC_ID, Batch, Call, Destination, Outcome, transactions};
+use super::{BY_TOPIC_ID, Batch, Call, Destination, Outcome, ProduceCall, transactions};
 
 const WRITE: AclOperation = AclOperation::Write;
 
-impl Appended {
+impl ProduceCall {
     /// Gives each batch its first outcome: rejected, or routed to the local log.
     pub(super) fn authorize(&mut self, view: &View) {
         let (call, request) = (&self.call, &self.request);

@@ -15,7 +15,7 @@ use milena_peers::Peers;
 use milena_records::{BatchHeader, HEADER_LEN};
 use milena_replication::PeerHealth;
 
-use super::{Appended, Batch, Destination, Outcome};
+use super::{Batch, Destination, Outcome, ProduceCall};
 use crate::api::{
     ingress::Proxied as _,
     metadata::topic_name,
@@ -34,7 +34,7 @@ pub(super) fn without_predecessor(outcome: &Outcome) -> Option<&Batch> {
     (header.base_sequence > 0 && replica.is_new_producer(header.producer_id)).then_some(batch)
 }
 
-impl Appended {
+impl ProduceCall {
     /// Rejects the batches that overtake a batch that failed at another replica.
     pub(super) async fn check_order(&mut self, peers: &Peers) {
         let mut requests = BTreeMap::<i32, OffsetForLeaderEpochRequest>::new();

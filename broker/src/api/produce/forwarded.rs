@@ -21,7 +21,7 @@ use milena_replicas::{ObjectBytes, Partition};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::{Appended, Batch, Call, CallError, Destination, Outcome, Outcomes, Step};
+use super::{Batch, Call, CallError, Destination, Outcome, Outcomes, ProduceCall, Step};
 use crate::{api::Forwarded, broker::Broker};
 
 /// First version that allows zstd. The ingress may have recompressed the records of an older client.
@@ -96,7 +96,7 @@ impl<'a> IngressLink<'a> {
             forwarded: Some(Box::new(Forwarded { source })),
         };
         let mut produce =
-            Appended::new(call, ProduceRequest::read(PRODUCE_VERSION, body.clone())?, Outcomes::default());
+            ProduceCall::new(call, ProduceRequest::read(PRODUCE_VERSION, body.clone())?, Outcomes::default());
         produce.authorize(&node.view());
         if produce.outcomes.routed().any(|(_, batch, _)| !self.keeps_leading(&batch.replica)) {
             self.route_to_next_leaders(&mut produce, body, received_at).await;
@@ -126,7 +126,7 @@ impl<'a> IngressLink<'a> {
 
     /// Waits until the leader of each batch is known, and routes the batch there. This broker must know at
     /// least the sender's leader epoch. Otherwise it may be the next leader itself, and would send the batch back.
-    async fn route_to_next_leaders(&self, produce: &mut Appended, body: Bytes, received_at: Instant) {
+    async fn route_to_next_leaders(&self, produce: &mut ProduceCall, body: Bytes, received_at: Instant) {
         let (node, epochs) = (&self.broker.node, leader_epochs(body).unwrap_or_default());
         for (outcome, epoch) in produce.outcomes.0.iter_mut().zip(epochs) {
             let Outcome::Routed(Batch { replica, .. }, destination) = outcome else { continue };
@@ -153,10 +153,10 @@ impl<'a> IngressLink<'a> {
     /// `local` has the position, partition and leader epoch of the batches that count as [`Unconfirmed`].
     async fn await_results(
         &self,
-        mut produce: Appended,
+        mut produce: ProduceCall,
         local: Vec<(usize, PartitionKey, i32)>,
     ) -> Vec<BatchResult> {
-        produce.acknowledged(&Arc::default()).await;
+        produce.acknowledged(&Arc::default(), &mut LazyTimer::default()).await;
         // Wait even with `acks=0`, because the results allow the ingress to send later batches to the next leader.
         produce.await_forwarded(&mut LazyTimer::default()).await;
         let results: Vec<_> = produce.outcomes.0.into_iter().map(Outcome::into_result).collect();

@@ -12,7 +12,7 @@ use milena_replicas::{PartitionError, ProduceVersion, View};
 use tokio::time::{Instant, timeout_at};
 use tracing::info;
 
-use super::{Appended, BY_TOPIC_ID, Batch, Destination, Outcome, Step};
+use super::{BY_TOPIC_ID, Batch, Destination, Outcome, ProduceCall, Step};
 use crate::api::{MAX_WAIT, throttle};
 
 /// First version whose clients understand KAFKA_STORAGE_ERROR.
@@ -20,7 +20,7 @@ const KNOWS_STORAGE_ERROR: i16 = 4;
 /// Minimum timeout with `acks=1`. A leader would not wait at all, so such clients may send a timeout of 0.
 const MIN_LEADER_TIMEOUT: Duration = Duration::from_secs(1);
 
-impl Appended {
+impl ProduceCall {
     /// Chooses the batches that go to their leaders. Returns whether [`Step::Forward`] is needed, which is also the
     /// case if a local append could overtake the connection's forwarded batches.
     pub(super) fn route(&mut self, view: &View) -> bool {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use milena_coordinators::Guard;
 use milena_node::transport_state::{BatchResult, Route};
-use milena_replicas::{Partition, PartitionError, Produced};
+use milena_replicas::{Deferral, Partition, PartitionError, Produced};
 
 /// Number of outcomes for which an idle connection keeps buffer capacity.
 const KEPT_OUTCOMES: usize = 4;
@@ -24,8 +24,8 @@ pub(super) enum Destination {
     Log(Guard),
     /// The partition's leader, for which this broker is an ingress.
     Leader(Route),
-    /// Decided later, because it depends on a mirror or on the schema registry.
-    Diverted,
+    /// Decided later, for this reason.
+    Deferred(Deferral),
 }
 
 /// The outcome of one batch so far. Each `i32` is the partition index.

@@ -6,24 +6,19 @@ use milena_protocol::{EncodeError, ProducePartitionResult, ProduceResponseWriter
 use milena_replicas::PartitionError;
 use tracing::info;
 
-use super::{Appended, CallError, Destination, Outcome, Outcomes, SequenceGaps};
+use super::{CallError, Destination, Outcome, Outcomes, ProduceCall, SequenceGaps};
 use crate::api::endpoint;
 
 /// First version whose response includes the current leader (KIP-951).
 const REPORTS_LEADER: i16 = 10;
 
-impl Appended {
+impl ProduceCall {
     /// Encodes the response into `frame`, which stays empty for `acks=0`, and returns the buffer for reuse.
     ///
     /// # Errors
     /// Fails if part of an `acks=0` request was rejected. Closing the connection is the only way to tell the
     /// client.
-    pub fn answer(self, frame: &mut Vec<u8>) -> Result<Outcomes, CallError> {
-        self.answer_with(frame, &mut SequenceGaps::default())
-    }
-
-    /// Like [`Appended::answer`], for a connection that can have several requests in flight.
-    pub(crate) fn answer_with(
+    pub(crate) fn respond(
         mut self,
         frame: &mut Vec<u8>,
         gaps: &mut SequenceGaps,
@@ -111,7 +106,7 @@ impl Outcome {
             }
             Outcome::FromLeader(_, result) => return result,
             Outcome::Rejected(error) => error,
-            Outcome::Routed(_, Destination::Diverted) => PartitionError::diverted(index),
+            Outcome::Routed(_, Destination::Deferred(deferral)) => PartitionError::deferred(index, deferral),
             Outcome::Routed(..) => timed_out("earlier requests did not complete in time"),
             Outcome::Forwarded(_) => timed_out("the leader did not respond in time"),
             Outcome::Proxied(_) => timed_out("the mirror's source did not accept the records in time"),

@@ -5,21 +5,23 @@
 use kafka_protocol::ResponseError;
 use milena_isolation::compute;
 use milena_records::{Batch, BatchHeader};
-use milena_replicas::{Partition, PartitionError};
+use milena_replicas::{Deferral, Partition, PartitionError};
 
-use super::{Appended, Call, Destination, Outcome, budget};
+use super::{Call, Destination, Outcome, ProduceCall, budget};
 use crate::schemas::{Freshness, check_records};
 
 /// Batch size in bytes above which schema validation counts as a long computation.
 const LONG_CHECK_BYTES: usize = 64 << 10;
 
-impl Appended {
-    /// Diverts all batches of a KafkaJS request if one must wait for a refresh of the cached schemas.
-    pub(super) fn divert_together(&mut self) {
+impl ProduceCall {
+    /// Defers all batches of a KafkaJS request if one must wait for a refresh of the cached schemas.
+    pub(super) fn defer_together(&mut self) {
         if self.find_schema_error(Freshness::Unchecked).is_some() {
             budget::admit(&self.call, &mut self.outcomes.0);
             self.is_admitted = true;
-            self.outcomes.routed().for_each(|(.., destination)| *destination = Destination::Diverted);
+            self.outcomes
+                .routed()
+                .for_each(|(.., destination)| *destination = Destination::Deferred(Deferral::Schemas));
         }
     }
 

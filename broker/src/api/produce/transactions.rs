@@ -9,7 +9,7 @@ use milena_coordinators::{
 use milena_coordinators_io::{Codes, Membership};
 use milena_protocol::ProduceRequest;
 use milena_records::BatchHeader;
-use milena_replicas::{Partition, PartitionError};
+use milena_replicas::{Deferral, Partition, PartitionError};
 
 use super::{Call, Destination, Outcome, Outcomes, authorization::transactional_id};
 
@@ -119,8 +119,10 @@ pub fn prepare(call: &Call, request: &ProduceRequest, outcomes: &mut Outcomes) -
         return None;
     }
     // A mirror's state decides when to consult the coordinator, and for which partitions of the request.
-    if outcomes.routed().any(|(_, batch, _)| batch.replica.diverts_writes()) {
-        outcomes.routed().for_each(|(.., destination)| *destination = Destination::Diverted);
+    if outcomes.routed().any(|(_, batch, _)| batch.replica.defers_writes()) {
+        outcomes
+            .routed()
+            .for_each(|(.., destination)| *destination = Destination::Deferred(Deferral::Mirror));
         return None;
     }
     let mut verification = VerificationBuilder::default();

@@ -212,7 +212,7 @@ async fn mirror_on_another_broker_gets_batches_without_records() {
     let header = BatchHeader::parse(&one_record()).unwrap().emptied();
     let empty = BatchHeader { base_offset: 1, partition_leader_epoch: 5, ..header }.to_bytes();
     partition.with_log(|log| log.append_as_follower(&empty, 0).unwrap());
-    partition.write_coordinator_batch(&one_record()).unwrap();
+    partition.write_test_batch(&one_record()).unwrap();
     testing::host(&fixture.broker.peers, &partition);
     let other = testing::broker_of(&fixture.cluster, 1, &folder.path().join("other"), &fixture.keys[1]);
     let topic = FetchTopic::default()

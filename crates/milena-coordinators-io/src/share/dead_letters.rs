@@ -19,11 +19,11 @@ use kafka_protocol::{
 };
 use milena_config::TopicConfig;
 use milena_control::{Refusal, Scope, cluster::Topic};
-use milena_coordinators::{Guard, share_partition::Cause};
+use milena_coordinators::share_partition::Cause;
 use milena_crds::settings::Config;
 use milena_node::topics::{self, TopicRequest};
 use milena_records::{Batch, BatchBuilder, HEADER_LEN, Header};
-use milena_replicas::{PartitionError, ProduceVersion, Reach, clock};
+use milena_replicas::{Acks, Append, PartitionError, ProduceVersion, Reach, clock};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::warn;
 
@@ -275,7 +275,7 @@ async fn produce(queues: &Queues, name: &str, index: i32, records: Bytes) -> Res
         let refusal = |error: PartitionError| Refusal::new(error.code, error.message);
         let replica = queues.node.partition(name, index).ok_or_else(not_leader)?;
         let produced = replica
-            .produce_checked(records, true, ProduceVersion(PRODUCE_VERSION), Guard::Epoch, &|_, _| Ok(()))
+            .append(Append::new(records, Acks::All, ProduceVersion(PRODUCE_VERSION)))
             .map_err(refusal)?;
         let replicated = timeout(patience, replica.replicated(&produced)).await;
         return replicated

@@ -105,7 +105,7 @@ async fn partitions_replicate_over_several_sessions() {
     };
     for end in 1..=3 {
         for replica in &led {
-            replica.write_coordinator_batch(&one_record()).unwrap();
+            replica.write_test_batch(&one_record()).unwrap();
         }
         until("every replica has committed the record", || {
             led.iter().chain(&followed).all(|replica| replica.high_watermark() == end)
@@ -116,7 +116,7 @@ async fn partitions_replicate_over_several_sessions() {
 
     // Each fetcher tells the old leader who leads its partitions now (safety rule 2).
     for replica in &led {
-        replica.write_coordinator_batch(&one_record()).unwrap();
+        replica.write_test_batch(&one_record()).unwrap();
     }
     until("every fetcher has reconnected", || followed.iter().all(|replica| replica.high_watermark() == 4));
     for replica in &followed {

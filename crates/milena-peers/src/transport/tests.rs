@@ -7,7 +7,6 @@ use futures::{
 };
 use milena_archive::bucket::{Bucket, Faults};
 use milena_control::cluster::{BrokerInfo, ClusterImage};
-use milena_coordinators::Guard;
 use milena_node::{
     memory::Budgets,
     node::{Node, ObjectStorage, OriginTopic, StorageHandle},
@@ -17,7 +16,7 @@ use milena_node::{
 use milena_protocol::ProduceRequest;
 use milena_reasons::BrokerCondition;
 use milena_records::BatchBuilder;
-use milena_replicas::{ProduceVersion, TransportObject, testing::leads_in};
+use milena_replicas::{Acks, Append, ProduceVersion, TransportObject, testing::leads_in};
 use milena_standalone::testing::cluster;
 use tempfile::TempDir;
 use tokio::time::{Instant, sleep, timeout};
@@ -148,7 +147,7 @@ async fn failed_batch_leaves_a_gap_only_if_its_retry_could_be_overtaken() {
         };
         let dir = TempDir::new().unwrap();
         let replica = leads_in(dir.path(), 4);
-        replica.produce_checked(batch(7, 0), true, ProduceVersion(9), Guard::Epoch, &|_, _| Ok(())).unwrap();
+        replica.append(Append::new(batch(7, 0), Acks::All, ProduceVersion(9))).unwrap();
         let mut request = ForwardedRequest::new(9, &original);
         request.push(Arc::new(replica), batch(producer_id, 1));
         let results = transport.forward(&session, Route { leader: 1, through_bucket: true }, request).await;

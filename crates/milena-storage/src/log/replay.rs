@@ -64,7 +64,7 @@ pub(super) fn load_producers(
             (state, from, snapshots.gap) = (ProducerState::default(), range.log_start, None);
             replay(segments, &mut state, snapshots, from, &mut replayed)?;
         }
-        state.expire(now_ms, config.producer_id_expiration_ms);
+        state.expire(i64::MIN, now_ms, config.producer_id_expiration_ms);
     }
     if snapshots.gap.is_none() {
         check_active_aborted(segments, &state, from, &replayed)?;

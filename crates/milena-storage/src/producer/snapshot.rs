@@ -92,7 +92,7 @@ impl ProducerState {
                 return None;
             }
         }
-        state.expire(now_ms, expiration_ms);
+        state.expire(i64::MIN, now_ms, expiration_ms);
         Some(state)
     }
 }

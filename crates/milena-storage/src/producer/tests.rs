@@ -168,13 +168,13 @@ fn same_sequence_with_different_records_is_not_a_duplicate() {
 #[test]
 fn idle_producers_expire_but_not_within_a_transaction() {
     let mut state = written(&[(0, 0, 1)]);
-    state.expire(1999, 1000);
+    state.expire(i64::MIN, 1999, 1000);
     assert_eq!(state.len(), 1);
     state.update(&transactional(header(0, 1, 1)), 101);
-    state.expire(5000, 1000);
+    state.expire(i64::MIN, 5000, 1000);
     assert_eq!(state.len(), 1);
     let mut state = written(&[(0, 0, 1)]);
-    state.expire(2000, 1000);
+    state.expire(i64::MIN, 2000, 1000);
     assert!(state.is_empty());
 }
 

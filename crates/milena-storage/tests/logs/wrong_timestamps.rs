@@ -110,9 +110,9 @@ fn producer_without_header_timestamps_does_not_expire_early() {
         for mode in MODES {
             let dir = scratch();
             let mut log = stored(dir.path(), codec, HeaderTimestamp::Nothing, mode);
-            log.expire_producers(NOW + DAY / 2);
+            log.expire_producers(i64::MIN, NOW + DAY / 2);
             assert_eq!(log.producers().len(), 1, "{codec}, {mode:?}");
-            log.expire_producers(NOW + 2 * DAY);
+            log.expire_producers(i64::MIN, NOW + 2 * DAY);
             assert!(log.producers().is_empty());
         }
     }

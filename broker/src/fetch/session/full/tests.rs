@@ -50,7 +50,7 @@ fn only_changed_partitions_are_read() {
         assert!(read(order).is_empty(), "{order:?}");
     }
     assert_eq!(read(&[0, 1, 2, 3]), [1], "it was removed and added again");
-    view.hosted.partition(TOPIC, 0).unwrap().write_coordinator_batch(&one_record()).unwrap();
+    view.hosted.partition(TOPIC, 0).unwrap().write_test_batch(&one_record()).unwrap();
     view.hosted.partition(TOPIC, 2).unwrap().suspend();
     assert_eq!(read(&[3, 2, 1, 0]), [2, 0]);
     assert_eq!(read(&[0, 1, 2, 3]), [0, 2], "records and errors are repeated");
@@ -71,7 +71,7 @@ fn new_metadata_or_isolation_level_reads_every_partition() {
 fn committed_record_is_read_before_its_notification_arrives() {
     let (mut session, view) = (Session::default(), view());
     fetch(&mut session, &view, Reach::HighWatermark, &[0, 1]);
-    view.hosted.partition(TOPIC, 1).unwrap().write_coordinator_batch(&one_record()).unwrap();
+    view.hosted.partition(TOPIC, 1).unwrap().write_test_batch(&one_record()).unwrap();
     session.mailbox().take(&mut Vec::new());
     assert_eq!(fetch(&mut session, &view, Reach::HighWatermark, &[0, 1]), [1]);
 }

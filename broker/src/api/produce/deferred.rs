@@ -17,8 +17,8 @@ use milena_records::{
 use milena_replicas::{PartitionError, ProduceVersion, clock::now_ms};
 use tokio::time::{Instant, timeout, timeout_at};
 
-use super::{Appended, Batch, Outcome, Step, append_batch, transactions};
-use crate::schemas::{Freshness, Schemas};
+use super::{Batch, Outcome, ProduceCall, append_batch, transactions};
+use crate::{broker::Broker, schemas::Freshness};
 
 /// Used for two limits on batches that cannot be appended at once:
 ///
@@ -43,36 +43,20 @@ enum Route {
     Source(ProxyRoute),
 }
 
-impl Appended {
-    /// Returns whether some batches could not be appended at once: they must be proxied to a mirror's source
-    /// cluster, or must wait for a cutover, a failback or a refresh of the schema registry cache. If so, the
-    /// caller must call [`Appended::divert`].
-    pub fn is_diverted(&self) -> bool {
-        matches!(self.next, Step::Divert)
-    }
-
+impl ProduceCall {
     /// Waits until each batch is appended, rejected, or sent to the mirror's source.
-    pub async fn divert(
-        &mut self,
-        relay: &mut ProduceProxy,
-        mirrors: &Mirrors,
-        coordinators: &Coordinators,
-        schemas: &Schemas,
-    ) {
-        if !self.is_diverted() {
-            return;
-        }
-        self.next = Step::Wait;
+    pub(super) async fn resolve_deferred(&mut self, broker: &Broker, proxy: &mut ProduceProxy) {
+        let Broker { mirrors, coordinators, schemas, .. } = broker;
         let begun = Instant::now();
         self.deadline = self.deadline.max(begun + SHORT_WAIT);
         let id = String::from_utf8_lossy(&self.request.transactional_id).into_owned();
-        let terms = ProduceParams {
+        let params = ProduceParams {
             transactional_id: &id,
             version: self.call.head.api_version,
             deadline: self.deadline,
         };
         let (mut changes, mut delays) = (self.call.node.view_changes(), RETRY_DELAYS.build());
-        let (mut waiting, mut unheld_since) = (self.diverted_batches(), begun);
+        let (mut waiting, mut unheld_since) = (self.deferred_batches(), begun);
         while !waiting.is_empty() {
             changes.mark_unchanged();
             let demands_schemas = |batch: &ProxiedBatch| {
@@ -92,7 +76,7 @@ impl Appended {
                 let _ = timeout(delays.next().unwrap_or_default(), changes.changed()).await;
                 continue;
             }
-            let left = self.try_diverted(waiting, relay, mirrors, coordinators, &terms, registry).await;
+            let left = self.try_deferred(waiting, proxy, mirrors, coordinators, &params, registry).await;
             let now = Instant::now();
             if left.iter().any(|(_, admission)| matches!(admission, Admission::Hold)) {
                 unheld_since = now;
@@ -128,7 +112,7 @@ impl Appended {
 
     /// Collects the batches that were not appended because they must wait, or be proxied to a mirror's source
     /// cluster. A malformed batch is left out, and its partition gets an error.
-    fn diverted_batches(&mut self) -> Vec<ProxiedBatch> {
+    fn deferred_batches(&mut self) -> Vec<ProxiedBatch> {
         let (version, mut batches) = (ProduceVersion(self.call.head.api_version), Vec::new());
         for (place, outcome) in self.outcomes.0.iter_mut().enumerate() {
             let Outcome::Routed(Batch { replica, records }, _) = outcome else { continue };
@@ -144,13 +128,13 @@ impl Appended {
 
     /// Appends each batch locally or proxies it to the mirror's source cluster, if that is possible now.
     /// Returns the remaining batches, each with the reason why it must wait or is rejected.
-    async fn try_diverted(
+    async fn try_deferred(
         &mut self,
         batches: Vec<ProxiedBatch>,
-        relay: &mut ProduceProxy,
+        proxy: &mut ProduceProxy,
         mirrors: &Mirrors,
         coordinators: &Coordinators,
-        terms: &ProduceParams<'_>,
+        params: &ProduceParams<'_>,
         registry: Freshness,
     ) -> Vec<(ProxiedBatch, Admission)> {
         let (mut left, mut going, mut verification) =
@@ -158,10 +142,10 @@ impl Appended {
         for batch in batches {
             let replica = &batch.replica;
             if replica.is_mirrored() && replica.is_leader() {
-                match relay.admit(mirrors, &batch, terms) {
-                    Admission::Go(passage) => {
+                match proxy.admit(mirrors, &batch, params) {
+                    Admission::Go(proxy_route) => {
                         verification.record_proxied_batch(&self.call, replica, &batch.header);
-                        going.push((batch, Route::Source(passage)));
+                        going.push((batch, Route::Source(proxy_route)));
                     }
                     otherwise => left.push((batch, otherwise)),
                 }
@@ -177,8 +161,8 @@ impl Appended {
             None => Codes::default(),
         };
         let mut requests: Vec<Vec<(ProxiedBatch, ProxyRoute)>> = Vec::new();
-        for (batch, way) in going {
-            match (transactions::coordinator_error(&self.call, &refused, &batch.replica), way) {
+        for (batch, route) in going {
+            match (transactions::coordinator_error(&self.call, &refused, &batch.replica), route) {
                 // NOT_ENOUGH_REPLICAS here stands for a temporary error of the transaction coordinator (see
                 // `coordinator_error`). The coordinator may be delaying new transactions, or may not have seen the
                 // mirror's cutover yet. So keep the batch and retry.
@@ -189,30 +173,30 @@ impl Appended {
                 (None, Route::Here(guard)) => {
                     let (call, replica, records) = (&self.call, &*batch.replica, &batch.records);
                     let admitted = call.admit_batches((!self.is_admitted).then_some((replica, &**records)));
-                    match admitted.and_then(|()| {
-                        append_batch(call, replica, records, self.request.acks, guard, registry)
-                    }) {
-                        Err(error) if error.is_diverted => left.push((batch, Admission::Hold)),
+                    match admitted
+                        .and_then(|()| append_batch(call, replica, records, self.acks(), guard, registry))
+                    {
+                        Err(error) if error.deferral.is_some() => left.push((batch, Admission::Hold)),
                         Err(error) => self.outcomes.set(batch.place, Outcome::Rejected(error)),
                         Ok(produced) => {
                             self.outcomes.set(batch.place, Outcome::Appended(batch.replica, produced))
                         }
                     }
                 }
-                (None, Route::Source(passage)) => {
+                (None, Route::Source(proxy_route)) => {
                     match requests
                         .iter_mut()
-                        .find(|request| request.iter().all(|(_, other)| other.has_same_leader(&passage)))
+                        .find(|request| request.iter().all(|(_, other)| other.has_same_leader(&proxy_route)))
                     {
-                        Some(request) => request.push((batch, passage)),
-                        None => requests.push(vec![(batch, passage)]),
+                        Some(request) => request.push((batch, proxy_route)),
+                        None => requests.push(vec![(batch, proxy_route)]),
                     }
                 }
             }
         }
         for request in requests {
             let batches: Vec<ProxiedBatch> = request.iter().map(|(batch, _)| batch.clone()).collect();
-            match relay.send(request, terms).await {
+            match proxy.send(request, params).await {
                 Ok(proxied) => {
                     self.proxied.push(proxied);
                     for ProxiedBatch { place, replica, .. } in batches {

@@ -19,6 +19,8 @@ mod fetcher;
 mod fetcher_group;
 mod first_release;
 pub mod frame;
+#[cfg(test)]
+mod golden_frames;
 mod health;
 pub mod identity;
 mod isolation;

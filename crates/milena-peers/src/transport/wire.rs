@@ -243,7 +243,7 @@ fn get_result(frame: &mut Bytes) -> Result<BatchResult, WireError> {
 }
 
 /// Adds a request to a section, which is unchanged if that fails.
-pub(super) fn encode_request(
+pub(crate) fn encode_request(
     head: RequestHead,
     body: &ProduceRequest,
     section: &mut Vec<u8>,

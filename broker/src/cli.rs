@@ -349,15 +349,9 @@ mod tests {
     }
 
     #[test]
-    fn moment_is_a_hidden_alias_of_restore_point() {
-        let parse = |flag| {
-            let buckets = ["--object-storage", "file:///new", "--restore-from", "file:///old"];
-            let args = [&["milena-broker", flag, "2026-01-01T00:00:00Z"][..], &buckets].concat();
-            Cli::try_parse_from(args).unwrap().archive.moment
-        };
-        assert_eq!(parse("--restore-point"), Some(1_767_225_600_000));
-        assert_eq!(parse("--moment"), parse("--restore-point"));
-        let help = <Cli as clap::CommandFactory>::command().render_long_help().to_string();
-        assert!(help.contains("--restore-point") && !help.contains("--moment"), "{help}");
+    fn restore_point_is_parsed_as_a_time() {
+        let buckets = ["--object-storage", "file:///new", "--restore-from", "file:///old"];
+        let args = [&["milena-broker", "--restore-point", "2026-01-01T00:00:00Z"][..], &buckets].concat();
+        assert_eq!(Cli::try_parse_from(args).unwrap().archive.moment, Some(1_767_225_600_000));
     }
 }

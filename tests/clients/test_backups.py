@@ -81,10 +81,10 @@ def test_lost_cluster_is_restored_from_its_bucket_alone(start_broker, admin_of, 
         admin.commit(group, "orders", 0, number + 1)
     admin.commit("ahead", "orders", 0, 25)
     admin.commit("ahead", "local", 0, 20)
-    milena("-b", lost.bootstrap, "settings", "set", "brokers", "log.cleaner.threads=3")
+    milena("-b", lost.bootstrap, "configs", "set", "brokers", "log.cleaner.threads=3")
     moment = next_restore_point(urls("lost"))
     assert [moment[name] for name in ("topics", "tieredTopics", "partitions", "groups", "users")] == [2, 1, 3, 7, 1]
-    access = [milena("-b", lost.bootstrap, kind, "-o", "json") for kind in ("rights", "quotas")]
+    access = [milena("-b", lost.bootstrap, kind, "-o", "json") for kind in ("acls", "quotas")]
     assert all("alice" in text for text in access)
     lost.kill()
     shutil.rmtree(lost.data_dir)
@@ -101,8 +101,8 @@ def test_lost_cluster_is_restored_from_its_bucket_alone(start_broker, admin_of, 
     assert [len(replicas) for _, replicas, _ in admin.partitions("orders")] == [2, 2]
     config = admin.call("describe_config", topic="orders")
     assert [config[name][0] for name in ("max.message.bytes", "retention.ms")] == ["77777", str(720 * 3_600_000)]
-    assert [milena("-b", new.bootstrap, kind, "-o", "json") for kind in ("rights", "quotas")] == access
-    settings = json.loads(milena("-b", new.bootstrap, "settings", "brokers", "-o", "json"))
+    assert [milena("-b", new.bootstrap, kind, "-o", "json") for kind in ("acls", "quotas")] == access
+    settings = json.loads(milena("-b", new.bootstrap, "configs", "brokers", "-o", "json"))
     assert "log.cleaner.threads" in json.dumps(settings)
 
     # The new cluster accepts writes, and a restart does not restore the backup a second time.
@@ -312,7 +312,7 @@ def test_a_restore_point_outlasts_deletions_until_it_is_erased(start_broker, adm
     check(new)
     wait.until(lambda: new.output().count("all restored records are copied") == 3, "the copying")
 
-    milena("-b", main.bootstrap, "settings", "set", "brokers", "milena.backup.retention.ms=0")
+    milena("-b", main.bootstrap, "configs", "set", "brokers", "milena.backup.retention.ms=0")
     wait.until(lambda: not in_bucket(tmp_path / "main", b"secret"), "the erasure")
     assert state(admin, "compacted") == {b"0": b"bad", b"1": b"bad"}
     new.restart(kill=True)

@@ -163,7 +163,7 @@ def test_restore_point_with_lost_group_offsets_is_kept_and_reported_until_it_exp
     cluster.process.wait_for_output(f'it is kept for milena.backup.retention.ms topics="{offsets}"')
     expected = "(?s)Records were lost.*committed offsets of consumer groups were lost, but the restore point of"
     wait.until(lambda: re.match(expected, health(cluster).stdout), "the report", every=0.3)
-    milena("-b", cluster.bootstrap, "settings", "set", "brokers", "milena.backup.retention.ms=0")
+    milena("-b", cluster.bootstrap, "configs", "set", "brokers", "milena.backup.retention.ms=0")
     wait.until(lambda: health(cluster).stdout.startswith("An unclean election"), "the expiry", every=0.3)
 
 

@@ -66,20 +66,20 @@ def test_records_of_a_mirrored_topic_are_deleted_only_after_cutover(source):
 
 
 def test_mirror_describe_cutover_and_failback(source):
-    assert "There is no mirror" in refused("-b", source.bootstrap, "mirror", "cut")
+    assert "There is no mirror" in refused("-b", source.bootstrap, "mirror", "cutover")
     with Mirroring(source, config=FEW_PARTITIONS, keepSourceInStep=True) as here:
         mirror = follow(here, source)
         assert re.search(r"Phase: +Following\n.*Ready=True.*\norders +0 ", done(*mirror, "describe"), re.DOTALL)
         assert done(*mirror, "-o", "name") == f"{NAME}\n"
-        assert f"Available mirrors: {NAME}" in refused(*mirror, "cut", "other")
+        assert f"Available mirrors: {NAME}" in refused(*mirror, "cutover", "other")
         for file in ("alerts.yaml", "dashboard.json"):
             names = re.findall(r"milena_mirror_\w+", (REPOSITORY / "charts/milena/files" / file).read_text())
             assert names and all(here.metric(name, mirror=NAME) is not None for name in names), names
 
-        assert done(*mirror, "cut") == f"mirror/{NAME} is served here\n"
-        assert done(*mirror, "cut", NAME) == f"mirror/{NAME} is served here already\n"
+        assert done(*mirror, "cutover") == f"mirror/{NAME} is served here\n"
+        assert done(*mirror, "cutover", NAME) == f"mirror/{NAME} is served here already\n"
         done("-b", here.bootstrap, "produce", "orders", stdin="three\n")
-        (told,) = json.loads(done(*mirror, "back", "-o", "json"))
+        (told,) = json.loads(done(*mirror, "failback", "-o", "json"))
         assert (told["serving"], told["phase"]) == ("Source", "Following")
         assert done("-b", source.bootstrap, "consume", "orders", "--template", "{value} ") == "one two three "
 
@@ -89,13 +89,13 @@ def test_cutover_without_the_source_lists_possible_data_loss(source):
         mirror = follow(here, source)
         source.kill()
         here.wait_for_condition("SourceUnreachable")
-        wait.until(lambda: source.bootstrap in refused(*mirror, "cut", "--timeout", "0s"), "the cutover's blocker")
-        asked = refused(*mirror, "cut", "--without-source")
+        wait.until(lambda: source.bootstrap in refused(*mirror, "cutover", "--timeout", "0s"), "the cutover's blocker")
+        asked = refused(*mirror, "cutover", "--without-source")
         assert "orders: 0 records, plus any that the source accepted" in asked and "--yes" in asked
         assert here.status()["serving"] == "Source"
-        cut = done(*mirror, "cut", "--without-source", "--yes")
+        cut = done(*mirror, "cutover", "--without-source", "--yes")
         assert re.search(r"served here\n.*orders: 0 records, .* by partition: 0:2\n", cut, re.DOTALL), cut
-        assert "keepSourceInStep" in refused(*mirror, "back")
+        assert "keepSourceInStep" in refused(*mirror, "failback")
 
 
 def applying(folder, source, *files, stdin=""):
@@ -138,7 +138,7 @@ def test_strimzi_users_keep_their_credentials(source, tmp_path):
         wait.until(lambda: done(*billing, "topics", "-o", "name") == "Orders_v1\n", "the topic of billing")
         assert "CLUSTER_AUTHORIZATION_FAILED" in refused(*billing, "mirror")
         assert "CLUSTER_AUTHORIZATION_FAILED" in refused(
-            *billing, "settings", "set", "brokers", "milena.mirror.shop.serving=HereWithoutSource"
+            *billing, "configs", "set", "brokers", "milena.mirror.shop.serving=HereWithoutSource"
         )
         admin = ["-b", f"localhost:{ports['tls']}", "-Xsecurity.protocol=SSL", f"-Xssl.key.location={key}"]
         admin += [f"-Xssl.certificate.location={certificate}", f"-Xssl.ca.location={broker.data_dir}/ca.crt"]

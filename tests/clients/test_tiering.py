@@ -361,7 +361,7 @@ def check_consumers_wait(cluster, cause):
 
 
 def set_default(cluster, value):
-    milena("-b", cluster.brokers.bootstrap, "settings", "set", "brokers", f"log.remote.storage.enable={value}")
+    milena("-b", cluster.brokers.bootstrap, "configs", "set", "brokers", f"log.remote.storage.enable={value}")
 
 
 @pytest.mark.parametrize("mistake", MISTAKES)

@@ -62,7 +62,7 @@ def test_topic_sizes_match_the_cli(page: Page, three: Site) -> None:
     assert headings.split()[5:] == ["DISK", "USAGE", "SIZE"]
     assert row.split()[5:] == ["300", "KiB", "100", "KiB"]
     assert "100 KiB" in three.milena("topics", "describe", "sized")
-    assert "DISK USAGE" in three.milena("log-dirs", "--by-topic", "--sort", "size")
+    assert "DISK USAGE" in three.milena("log-dirs", "--by-topic", "--sort", "disk-usage")
     three.milena("topics", "create", "sized-once", "--replicas", "1", "-p", "1")
     three.produce("sized-once", [("k", "x" * 200 * 1024)])
     for column, largest in [("size", "sized-once"), ("disk-usage", "sized")]:

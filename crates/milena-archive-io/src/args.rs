@@ -45,7 +45,6 @@ pub struct ObjectStorageArgs {
     /// Use the last restore point at or before this time, such as 'yesterday 14:30' or a time from milena backup list [default: the latest].
     #[arg(
         long = "restore-point",
-        alias = "moment",
         env = "MILENA_MOMENT",
         value_name = "TIME",
         requires = "origin",

@@ -19,7 +19,6 @@
 pub mod bucket;
 pub mod buffers;
 pub mod catalog;
-pub mod downgrade;
 pub mod layout;
 pub mod manifest;
 pub mod pack;

@@ -12,7 +12,7 @@ use uuid::Uuid;
 use crate::{
     bucket::{Bucket, BucketError, Version},
     layout::{ObjectId, PartitionFolder},
-    pages::{PAGED_FORMAT, PageId, PageRef, is_default},
+    pages::{PAGED_FORMAT, PageId, PageRef},
     tier::{PageStore, TierError},
 };
 
@@ -87,9 +87,6 @@ pub struct Manifest {
     /// next segment.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) merged_to: Option<(i64, i64)>,
-    /// Whether the manifest must stay without pages, because a rollback is planned.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub(crate) keep_format: bool,
     /// See [`Head::loaded`](crate::pages::Head::loaded).
     #[serde(skip)]
     pub(crate) loaded: BTreeSet<PageId>,
@@ -172,7 +169,6 @@ impl Manifest {
             pages: Vec::new(),
             retired_pages: Vec::new(),
             merged_to: None,
-            keep_format: false,
             loaded: BTreeSet::new(),
         }
     }

@@ -171,13 +171,13 @@ pub enum Command {
     #[command(visible_alias = "disks")]
     LogDirs(log_dirs::Args),
     /// Show or change the configs of topics, brokers and groups
-    #[command(visible_alias = "config", alias = "settings", after_help = configs::EXAMPLES)]
+    #[command(visible_alias = "config", after_help = configs::EXAMPLES)]
     Configs(configs::Args),
     /// List, create and delete SCRAM users
     #[command(visible_alias = "user", after_help = users::EXAMPLES)]
     Users(users::Args),
     /// List, add and remove ACLs
-    #[command(visible_alias = "acl", aliases = ["rights", "right"], after_help = acls::EXAMPLES)]
+    #[command(visible_alias = "acl", after_help = acls::EXAMPLES)]
     Acls(acls::Args),
     /// List, set and remove quotas of users and clients
     #[command(visible_alias = "quota", after_help = quotas::EXAMPLES)]
@@ -254,7 +254,7 @@ pub fn setting(text: &str) -> Result<ConfigArg, String> {
 #[derive(Clone, Copy, Debug, clap::Args)]
 pub struct StallThreshold {
     /// Report a group as stalled once its next record has waited this long [default: 1m]
-    #[arg(long, alias = "still-after", value_name = "DURATION", value_parser = |text: &str| units::parse_duration(text).ok_or("expected a duration such as 30s or 10m"))]
+    #[arg(long, value_name = "DURATION", value_parser = |text: &str| units::parse_duration(text).ok_or("expected a duration such as 30s or 10m"))]
     stalled_after: Option<i64>,
 }
 
@@ -278,35 +278,6 @@ mod tests {
     use clap::CommandFactory as _;
 
     use super::*;
-
-    #[test]
-    fn earlier_spellings_are_hidden_aliases() {
-        let parse = |line: &str| {
-            let words = std::iter::once("milena").chain(line.split(' ')).map(Into::into).collect();
-            let parsed = Args::try_parse_from(normalize_order(words));
-            format!("{:?}", parsed.unwrap_or_else(|error| panic!("{line}: {error}")))
-        };
-        for (old, new) in [
-            ("rights", "acls"),
-            ("get rights", "get acls"),
-            ("right allow User:a read topic/t", "acl allow User:a read topic/t"),
-            ("rights --user User:a --on topic/t", "acls --principal User:a --resource topic/t"),
-            ("settings topic/t", "configs topic/t"),
-            ("settings set topic/t retention.ms=1", "config set topic/t retention.ms=1"),
-            ("mirror cut m --without-source", "mirror cutover m --without-source"),
-            ("mirror back m", "mirror failback m"),
-            ("health --still-after 5m", "health --stalled-after 5m"),
-            ("groups --still-after 5m", "groups --stalled-after 5m"),
-            ("groups describe g --still-after 5m", "groups describe g --stalled-after 5m"),
-            ("convert --login admin", "convert --user admin"),
-        ] {
-            assert_eq!(parse(old), parse(new), "{old}");
-        }
-        let reference = crate::reference::markdown(&Args::command());
-        for hidden in ["rights`", "settings`", "cut`", " back`", "`--still-after", "`--login", "`--on"] {
-            assert!(!reference.contains(hidden), "{hidden}");
-        }
-    }
 
     #[test]
     fn clap_definition_is_valid() {

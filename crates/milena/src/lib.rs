@@ -7,8 +7,8 @@
 //! Invariants:
 //!
 //! - Results go to standard output. Errors, warnings and progress go to standard error.
-//! - Scripts depend on the fields of `-o json` and `-o yaml`, and on released command and flag names. A
-//!   renamed command or flag keeps its old name as a hidden alias.
+//! - Scripts depend on the fields of `-o json` and `-o yaml`, and on the documented commands and flags.
+//!   Hidden aliases are only for the spellings of other Kafka tools.
 //! - Text from the cluster is escaped before it reaches a terminal.
 
 mod advice;

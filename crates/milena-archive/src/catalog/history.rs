@@ -16,7 +16,7 @@ use crate::{
     bucket::{Bucket, BucketError, Version},
     layout::{ObjectId, PartitionFolder},
     manifest::{Manifest, OriginLocation, Segment},
-    pages::{self, Head, PAGED_FORMAT, Page, PageId, PageKind, PageRef, PageSize, Splitter, is_default},
+    pages::{self, Head, PAGED_FORMAT, Page, PageId, PageKind, PageRef, PageSize, Splitter},
     tier::{PageStore, TierError},
 };
 
@@ -63,9 +63,6 @@ pub struct History {
     /// The manifest's end offset at the last change. It is set only in the paged format.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) tiered_end: Option<i64>,
-    /// Whether the history must stay without pages, because a rollback is planned.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub(crate) keep_format: bool,
     /// See [`Head::loaded`].
     #[serde(skip)]
     loaded: BTreeSet<PageId>,
@@ -88,7 +85,7 @@ struct State {
     cleaned_to: i64,
 }
 
-/// A page that is repeated in the head. Release 0.2.2 reads it as a plain page.
+/// A page that is repeated in the head.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct PageCopy {
     #[serde(flatten)]
@@ -149,18 +146,12 @@ impl History {
         folder: PartitionFolder,
     ) -> Result<(History, Option<Version>), TierError> {
         let (mut history, version) = History::read_head(bucket, folder).await?;
-        history.flatten(PageStore::uncached(bucket, folder)).await?;
-        Ok((history, version))
-    }
-
-    /// Loads all pages and switches to the format without them. Returns the pages that a leader has recorded as
-    /// lost and that are still unreadable.
-    pub(crate) async fn flatten(&mut self, store: PageStore<'_>) -> Result<Vec<PageId>, TierError> {
-        self.insert_recent_pages();
-        store.load(self, |_| true).await?;
-        let lost = self.load_lost_pages(store).await?;
-        (self.format, self.tiered_end, self.loaded) = (self.format.min(FORMAT), None, BTreeSet::new());
-        Ok(lost)
+        let store = PageStore::uncached(bucket, folder);
+        history.insert_recent_pages();
+        store.load(&mut history, |_| true).await?;
+        history.load_lost_pages(store).await?;
+        let format = history.format.min(FORMAT);
+        Ok((History { format, tiered_end: None, loaded: BTreeSet::new(), ..history }, version))
     }
 
     /// Like [`History::read`], but loads no pages. The head always has the last segment of the newest entry.
@@ -256,11 +247,11 @@ impl History {
     /// Loads all readable pages for a reader. A leader must not write the result, which has no record of lost pages.
     pub(crate) async fn load_surviving(&mut self, store: PageStore<'_>) -> Result<(), TierError> {
         self.set_aside_lost_pages(store).await?;
-        self.load_lost_pages(store).await.map(drop)
+        self.load_lost_pages(store).await
     }
 
-    /// Loads the lost pages that were put back, and replaces and returns the others. All other pages must be loaded.
-    async fn load_lost_pages(&mut self, store: PageStore<'_>) -> Result<Vec<PageId>, TierError> {
+    /// Loads the lost pages that were put back, and replaces the others. All other pages must be loaded.
+    async fn load_lost_pages(&mut self, store: PageStore<'_>) -> Result<(), TierError> {
         let mut lost = Vec::new();
         for Entry { since, until, value } in std::mem::take(&mut self.lost_pages) {
             let mut tree = History { pages: vec![value], ..History::default() };
@@ -272,7 +263,7 @@ impl History {
         if !lost.is_empty() {
             self.replace_lost_pages(&lost);
         }
-        Ok(lost.iter().map(|page| page.value.id).collect())
+        Ok(())
     }
 
     /// Fills each gap that the `lost` pages may leave in a restore point with a segment whose object is missing.

@@ -10,7 +10,7 @@ use crate::pages::{
 };
 
 impl Manifest {
-    /// Returns whether the manifest is stored in the format with pages, which Milena 0.2.1 cannot read.
+    /// Returns whether the manifest is stored in the format with pages.
     pub fn is_paged(&self) -> bool {
         self.format >= PAGED_FORMAT
     }

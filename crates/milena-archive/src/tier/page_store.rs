@@ -56,7 +56,6 @@ impl Paging {
     pub(super) fn should_convert(&self, manifest: &Manifest) -> bool {
         self.is_enabled.load(Ordering::Relaxed)
             && !manifest.is_paged()
-            && !manifest.keep_format
             && manifest.segments.len() > self.size().max_head_entries()
     }
 }

@@ -27,10 +27,10 @@ prefix pattern.";
 #[command(subcommand_negates_reqs = true, subcommand_precedence_over_arg = true)]
 pub struct Args {
     /// List only the ACLs of this principal, such as User:alice
-    #[arg(long, alias = "user", value_name = "PRINCIPAL", value_parser = principal)]
+    #[arg(long, value_name = "PRINCIPAL", value_parser = principal)]
     principal: Option<String>,
     /// List only the ACLs that apply to this resource, such as topic/orders
-    #[arg(long, alias = "on", value_name = "RESOURCE", value_parser = target)]
+    #[arg(long, value_name = "RESOURCE", value_parser = target)]
     resource: Option<ResourcePattern>,
     #[command(subcommand)]
     action: Option<Action>,

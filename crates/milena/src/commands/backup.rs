@@ -5,8 +5,6 @@ use std::{collections::BTreeSet, io::Write as _};
 use milena_archive::{
     bucket::{Bucket, Location, Options},
     catalog::{CheckedSummary, Claim, check_restore_points, delete_copy, list_restore_points},
-    downgrade::{self, OnLostPage},
-    tier::TierError,
 };
 
 use crate::{
@@ -52,17 +50,6 @@ enum Action {
         /// Do not prompt for confirmation
         #[arg(short, long)]
         yes: bool,
-    },
-    /// Convert the bucket to the format of Milena 0.2.1, for a rollback. Brokers may keep running
-    Downgrade {
-        #[command(flatten)]
-        place: BucketArgs,
-        /// Let brokers use the current format again, if you do not roll back after all
-        #[arg(long)]
-        undo: bool,
-        /// Also convert partitions whose history has a lost page. Brokers then delete the segments that only this page lists
-        #[arg(long, conflicts_with = "undo")]
-        discard_lost_pages: bool,
     },
 }
 
@@ -121,54 +108,7 @@ pub async fn run(args: Args, mut flags: Connect, out: &mut Out) -> CommandResult
             let objects = delete_copy(&bucket, None).await.map_err(CommandError::new)?;
             Ok(out.message(&format!("{url} deleted ({objects} objects)"))?)
         }
-        Action::Downgrade { place, undo, discard_lost_pages } => {
-            let on_lost_page = if discard_lost_pages { OnLostPage::Discard } else { OnLostPage::Refuse };
-            Box::pin(convert(&place.open()?, undo, on_lost_page, out)).await
-        }
     }
-}
-
-async fn convert(bucket: &Bucket, undo: bool, on_lost_page: OnLostPage, out: &mut Out) -> CommandResult {
-    let url = bucket.location();
-    // A wrong URL has no partitions, so the conversion would succeed.
-    if Claim::read(bucket).await.map_err(|error| CommandError::new(error).context(url))?.is_none() {
-        return Err(CommandError::new_with_advice(
-            format!("{url} has no cluster.json"),
-            "Pass the cluster's objectStorage.url, including its prefix.",
-        ));
-    }
-    let results =
-        if undo { downgrade::undo(bucket).await } else { downgrade::apply(bucket, on_lost_page).await };
-    let results = results.map_err(|error| CommandError::new(error).context(url))?;
-    let (total, mut failed) = (results.len(), 0_usize);
-    let mut hint = "";
-    let consequence = if on_lost_page == OnLostPage::Discard {
-        "the restore points that need it stay incomplete, and brokers will delete the segments that only it lists"
-    } else {
-        "put it back, or wait until its restore points expire"
-    };
-    for downgrade::PartitionResult { folder, error, lost_pages, .. } in results {
-        for page in &lost_pages {
-            eprintln!("warning: page {page} is missing or damaged; {consequence}");
-        }
-        if let Some(error) = error {
-            eprintln!("warning: {folder}: {}", crate::output::escape::line(&error.to_string()));
-            failed += 1;
-            let is_lost =
-                !lost_pages.is_empty() || matches!(error, TierError::Missing(_) | TierError::Damaged { .. });
-            if is_lost && !undo && on_lost_page == OnLostPage::Refuse {
-                hint = " To give up a lost page of restore-points.json, add --discard-lost-pages.";
-            }
-        }
-    }
-    if failed > 0 {
-        return Err(CommandError::new_with_advice(
-            format!("{failed} of {total} partitions in {url} were not converted"),
-            format!("Fix the causes above, and run the command again.{hint}"),
-        ));
-    }
-    let state = if undo { "may use the current format again" } else { "is ready for a rollback to 0.2.1" };
-    Ok(out.message(&format!("{url} {state} ({total} partitions)"))?)
 }
 
 async fn list(bucket: &Bucket, out: &mut Out) -> CommandResult {

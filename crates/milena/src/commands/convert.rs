@@ -43,7 +43,7 @@ pub struct Args {
     #[arg(short = 'f', long = "filename", value_name = "FILE", hide = true)]
     named: Vec<PathBuf>,
     /// Strimzi KafkaUser that the mirror authenticates as [default: a super user, otherwise milena-mirror]
-    #[arg(long, alias = "login", value_name = "USER")]
+    #[arg(long, value_name = "USER")]
     user: Option<String>,
 }
 

@@ -47,7 +47,6 @@ enum Action {
         watch: bool,
     },
     /// Switch writes from the source to this cluster, and wait for completion
-    #[command(alias = "cut")]
     Cutover {
         #[command(flatten)]
         order: switch::Args,
@@ -58,7 +57,6 @@ enum Action {
         confirmation: ConfirmArgs,
     },
     /// Switch writes back to the source, and wait for completion
-    #[command(alias = "back")]
     Failback(switch::Args),
 }
 

@@ -11,29 +11,6 @@ use super::escape;
 const COLUMN_GAP: usize = 3;
 /// Minimum width to which a text column is shrunk.
 const MIN_COLUMN_WIDTH: usize = 10;
-/// Column titles of earlier releases, which `--sort` still accepts, and their current titles.
-const RENAMED_COLUMNS: &[(&str, &str)] = &[
-    ("FROM HOST", "HOST"),
-    ("GOES", "EXPIRES"),
-    ("IN SYNC", "ISR"),
-    ("KIND", "TYPE"),
-    ("LEADS", "LEADERS"),
-    ("LIMIT", "QUOTA"),
-    ("LOGIN", "USER"),
-    ("MAY", "PERMISSION"),
-    ("MOMENT", "RESTORE POINT"),
-    ("OF", "ENTITY"),
-    ("OF", "TOTAL"),
-    ("ON", "RESOURCE"),
-    ("READS", "ASSIGNMENT"),
-    ("REFERRED TO BY", "REFERENCED BY"),
-    ("REFERS TO", "REFERENCES"),
-    ("SET BY", "SOURCE"),
-    ("WANTED", "DESIRED"),
-    ("WHO", "PRINCIPAL"),
-    ("WHY", "REASON"),
-    ("SIZE", "DISK USAGE"),
-];
 
 /// The color of a cell.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -136,9 +113,7 @@ impl Table {
     pub fn order(&self, by: &str) -> Result<Vec<usize>, String> {
         let (title, turned) = by.strip_prefix('-').map_or((by, false), |title| (title, true));
         let name = title.replace(['-', '_'], " ").to_ascii_uppercase();
-        let is_renamed = |column: &Column| RENAMED_COLUMNS.contains(&(name.as_str(), column.title));
-        let exact = self.columns.iter().position(|column| column.title == name);
-        let Some(place) = exact.or_else(|| self.columns.iter().position(is_renamed)) else {
+        let Some(place) = self.columns.iter().position(|column| column.title == name) else {
             let titles: Vec<String> = self.columns.iter().map(|column| column.title.to_lowercase()).collect();
             return Err(format!("--sort: unknown column {title:?}; the columns are {}", titles.join(", ")));
         };
@@ -267,16 +242,6 @@ mod tests {
         assert!(narrow.lines().all(|line| line.width() <= 40), "{narrow}");
         assert!(narrow.contains("a-topic-wit…"), "{narrow}");
         assert!(written(&table, None, true).contains("\x1b[31mbad\\u{1b}[2J\x1b[0m"));
-    }
-
-    #[test]
-    fn sort_accepts_earlier_column_titles() {
-        for (old, new) in RENAMED_COLUMNS {
-            let mut table = Table::new(&[new]);
-            table.row(["b".into()]);
-            table.row(["a".into()]);
-            assert_eq!(table.order(&old.to_lowercase().replace(' ', "-")), Ok(vec![1, 0]), "{old}");
-        }
     }
 
     #[test]

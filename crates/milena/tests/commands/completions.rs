@@ -36,7 +36,7 @@ fn bash_completes_names_from_the_cluster() {
         ("groups reset billing --topic or", "orders"),
         ("groups reset --topic orders b", "billing"),
         ("configs topic/or", "topic/orders"),
-        ("settings topic/or", "topic/orders"),
+        ("config topic/or", "topic/orders"),
         ("consume orders --key or", ""),
         ("cons", "consume"),
     ] {

@@ -33,7 +33,7 @@ impl Mark {
         for _ in 0..WRITE_ATTEMPTS {
             ticket.wait_if_refused().await;
             let (mut found, version) = log.read_or_reset_history(leader_epoch).await?;
-            let tiered_end = (self.manifest.is_paged() && !found.keep_format).then(|| self.manifest.end());
+            let tiered_end = self.manifest.is_paged().then(|| self.manifest.end());
             let changes = match contents.as_ref().zip(tiered_end).filter(|_| !compares_all) {
                 Some((contents, end)) => {
                     [found.changes_at_ends(contents.start..end), log.pins.rewrites()].concat()

@@ -15,11 +15,10 @@ use super::{
 use crate::{
     bucket::{Bucket, Request},
     catalog::{History, MAX_REPLICA_LAG_MS},
-    downgrade,
     layout::ObjectId,
     manifest::{Manifest, Segment},
     pages::{Head as _, PageRef, PageSize},
-    tier::{Keeper, LocalLog as _, Located, Origin, Policy, ReadRequest, TierError, plan::DAY_MS},
+    tier::{Keeper, LocalLog as _, Located, Origin, Policy, ReadRequest, plan::DAY_MS},
 };
 
 /// Interval between segments, in milliseconds. Segment `n` has one record, with offset `n`.
@@ -343,43 +342,26 @@ async fn slow_partition_keeps_its_format_while_short_and_then_moves_fewer_bytes(
     assert_eq!(paged[1] - plain[1], pages + 1, "each page is written once, and the conversion reads 1");
 }
 
-#[tokio::test(start_paused = true)]
-async fn downgrade_retries_if_the_leader_replaces_a_page() {
-    for seed in 0..4 {
-        let (bucket, faults) = Bucket::faulty(seed, 0);
-        let mut leader = Leader::with_bucket(&bucket, 2);
-        for _ in 0..40 {
-            leader.upload().await;
-        }
-        leader.take_restore_point().await;
-        // The downgrade pauses at a failed request, and the leader deletes the pages meanwhile.
-        faults.set_percent(10);
-        let bucket = leader.bucket.clone();
-        let replace_pages = async {
-            faults.set_percent(0);
-            leader.node.delete_records(38);
-            for _ in 0..3 {
-                leader.take_restore_point().await;
-            }
-        };
-        let (results, ()) =
-            tokio::join!(downgrade::apply(&bucket, downgrade::OnLostPage::Refuse), replace_pages);
-        assert!(
-            matches!(results.as_deref(), Ok([result]) if result.error.is_none()),
-            "seed {seed}: {results:?}"
-        );
-        let manifest = Manifest::decode(&bucket.get(&FOLDER.manifest()).await.unwrap().0).unwrap();
-        assert_eq!((manifest.is_paged(), manifest.start, manifest.end()), (false, 38, 40));
-    }
-}
-
 #[tokio::test]
-async fn downgrade_reports_a_lost_page() {
-    let leader = Leader::with_records(20, 2).await;
-    let name = leader.head().pages[0].id.name(FOLDER);
-    leader.bucket.delete(&name).await.unwrap();
-    let results = downgrade::apply(&leader.bucket, downgrade::OnLostPage::Refuse).await.unwrap();
-    assert!(matches!(&results[0].error, Some(TierError::Missing(page)) if *page == name), "{results:?}");
+async fn heads_with_keep_format_are_read_and_get_pages() {
+    let mut leader = Leader::with_records(20, 0).await;
+    for name in [FOLDER.manifest(), FOLDER.history()] {
+        let mut head: serde_json::Value =
+            serde_json::from_slice(&leader.bucket.get(&name).await.unwrap().0).unwrap();
+        assert_eq!(head["format"], 1);
+        head["keepFormat"] = true.into();
+        leader.bucket.put(&name, head.to_string().into()).await.unwrap();
+    }
+    let node = Node::new(&leader.bucket, &policy().log).with_pages(2);
+    node.follow(&leader.node);
+    *node.remote.lock() = leader.node.remote();
+    (leader.keeper, leader.node) = (node.lead(2), node);
+    leader.upload().await;
+    leader.take_restore_point().await;
+    for name in [FOLDER.manifest(), FOLDER.history()] {
+        assert!(leader.bucket.get(&name).await.unwrap().0.starts_with(br#"{"format":2,"#), "{name}");
+    }
+    assert_eq!(leader.restore().await.offsets().await, Vec::from_iter(0..21));
 }
 
 #[tokio::test]

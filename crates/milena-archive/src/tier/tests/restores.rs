@@ -1,8 +1,7 @@
 //! Simulates restore points under load (safety rule 23). Three exactly-once pipelines read one topic and
 //! write three others, while leaders and coordinators move, the bucket fails, logs are compacted, and records
 //! and topics are deleted. These events also happen between the steps of taking a restore point. Brokers
-//! restart, and switch between releases with and without packs, and the bucket is downgraded.
-//! One topic at a time has no leader, a backlog
+//! restart, and switch packs on and off. One topic at a time has no leader, a backlog
 //! or overdue markers. The simulation also restores from the retained restore points, and from replicas of the bucket
 //! that have any subset of the newest objects.
 //!
@@ -37,7 +36,6 @@ use crate::{
         History, MAX_REPLICA_LAG_MS, RestorePlan, RestorePoint, RestorePoints, check_restore_points,
         find_restore_point, forget_topic_deletion, list_restore_points, record_topic_deletion,
     },
-    downgrade,
     layout::{PartitionFolder, topic_folder},
     manifest::Manifest,
     pack,
@@ -289,13 +287,7 @@ impl World {
             790..810 => self.compact_on_disk(now_ms),
             810..820 => self.delete_input(),
             820 => self.delete_topic().await,
-            821..823 => {
-                let _ = downgrade::apply(&self.bucket, downgrade::OnLostPage::Refuse).await;
-            }
-            823..829 => {
-                let _ = downgrade::undo(&self.bucket).await;
-            }
-            829..850 => {
+            821..850 => {
                 self.zombies
                     .pop()
                     .into_iter()

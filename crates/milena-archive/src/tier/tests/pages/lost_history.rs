@@ -3,7 +3,6 @@
 use bytes::Bytes;
 
 use super::*;
-use crate::downgrade::OnLostPage;
 
 impl Leader {
     /// Takes a restore point, and retains only that one and the first.
@@ -84,40 +83,4 @@ async fn objects_of_lost_pages_are_deleted_when_their_restore_points_expire() {
         leader.assert_unused_pages_go().await;
         assert_eq!(leader.restore().await.offsets().await, Vec::from_iter(40..60));
     }
-}
-
-#[tokio::test]
-async fn downgrade_is_refused_until_lost_pages_are_put_back_or_expire() {
-    for is_put_back in [true, false] {
-        let (mut leader, lost) = leader_with_lost_pages(true, false).await;
-        let refused = downgrade::apply(&leader.bucket, OnLostPage::Refuse).await.unwrap().remove(0);
-        assert!(refused.error.is_some() && !refused.lost_pages.is_empty(), "{refused:?}");
-        leader.pass_days(1).await;
-        assert_eq!(leader.objects().await.len(), 60);
-
-        if is_put_back {
-            for (name, bytes) in lost {
-                leader.bucket.put(&name, bytes).await.unwrap();
-            }
-        } else {
-            leader.take_restore_point().await;
-        }
-        let done = downgrade::apply(&leader.bucket, OnLostPage::Refuse).await.unwrap().remove(0);
-        assert!(done.error.is_none() && done.lost_pages.is_empty(), "{done:?}");
-        if is_put_back {
-            leader.pass_days(1).await;
-            leader.sequence = 1;
-            assert_eq!(leader.restore().await.offsets().await, Vec::from_iter(0..60));
-        }
-    }
-}
-
-#[tokio::test]
-async fn downgrade_names_the_lost_pages_that_it_discards() {
-    let (leader, mut lost) = leader_with_lost_pages(true, false).await;
-    let (name, bytes) = lost.pop().unwrap();
-    leader.bucket.put(&name, bytes).await.unwrap();
-    let result = downgrade::apply(&leader.bucket, OnLostPage::Discard).await.unwrap().remove(0);
-    assert!(result.error.is_none() && !result.lost_pages.is_empty(), "{result:?}");
-    assert!(result.lost_pages.iter().all(|page| lost.iter().any(|(name, _)| name == page)), "{result:?}");
 }

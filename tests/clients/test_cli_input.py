@@ -50,11 +50,11 @@ def test_blank_line_is_skipped_for_a_schema(start_broker):
 
 def test_utf16_is_refused_and_binary_values_are_kept(cli, tmp_path):
     file = tmp_path / "input"
-    texts = ["\ufeff上海\r\n", "\ufeffk", "k:für\nk:b\n", "hello", "привет мир\nпока\n"]
-    texts += ["\ufeffпривет", "\ufeff\x1b[31mОшибка соединения\r\n"]
+    texts = ["\ufeff上海\r\n", "\ufeffk", "k:für\nk:b\n", "hello"]
+    texts += ["\ufeffпривет мир", "\ufeff\x1b[31mОшибка соединения\r\n"]
     for content in [text.encode(f"utf-16-{order}") for text in texts for order in ("le", "be")]:
         file.write_bytes(content)
-        assert "iconv -f UTF-16" in cli("produce t", file, check=False).stderr
+        assert "line 1 is UTF-16; save as UTF-8" in cli("produce t", file, check=False).stderr
     cli("produce t --whole", file)
     binary = [b"\xff\xfe\0\1", b"\xfe\xffabc", b"a\0b\0", b"\0\0\0\0\1a", b"f\xfcr"]
     for value in binary:
@@ -75,7 +75,7 @@ def test_binary_values_can_start_like_utf16(cli, tmp_path):
 def test_concatenated_files_are_not_garbled(cli, tmp_path):
     file = tmp_path / "input"
     file.write_bytes("\ufeffk:a long value\r\n".encode() * 2 + "k:b\r\n".encode("utf-16-le"))
-    assert "UTF-16LE" in cli("produce t -K :", file, check=False).stderr
+    assert "line 3 is UTF-16" in cli("produce t -K :", file, check=False).stderr
     assert [json.loads(line)["key"] for line in cli("consume t -o json").stdout.splitlines()] == ["k", "k"]
 
 
@@ -106,6 +106,21 @@ def test_byte_order_mark_is_not_part_of_a_password(start_broker, tmp_path):
             client.call("AlterUserScramCredentials", 0, Upsertions=[upsertion])
     cli.broker.restart()
     milena("-b", f"127.0.0.1:{port + 1}", *sasl.replace("secret", marked).split(), "-Xsasl.username=bob", "topics")
+    # A password in use stays valid in UTF-16 without a byte order mark, which is refused for a new password.
+    cli("users set bob", stdin="secret")
+    before, after = (base64.b64encode(it).decode() for it in (password.encode(), "secret".encode("utf-16-le")))
+    manifest.write_text(manifest.read_text().replace(before, after))
+    cli.broker.restart()
+    milena("-b", f"127.0.0.1:{port + 1}", *sasl.split(), "-Xsasl.username=bob", "topics")
+
+
+def test_properties_may_have_latin1_only_in_comments(cli, tmp_path):
+    file = tmp_path / "client.properties"
+    file.write_bytes(b"# f\xfcr\nclient.id=a\n")
+    cli("topics --command-config", file)
+    file.write_bytes(b"# f\xfcr\nsasl.password=gr\xf6\xdfe\n")
+    error = cli("topics --command-config", file, check=False).stderr
+    assert "line 2: the text is in an unsupported encoding; save as UTF-8" in error
 
 
 def test_certificate_files_can_be_utf16(start_broker, tmp_path):

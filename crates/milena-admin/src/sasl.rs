@@ -18,8 +18,9 @@ pub use scram::salted;
 
 /// Reads a file that contains an OAuth token.
 pub(crate) fn read_token(path: &str) -> Result<String, String> {
-    let bytes = fs::read(path).map_err(|error| format!("the token in {path} cannot be read: {error}"))?;
-    Ok(milena_text::properties::decode(&bytes))
+    let token =
+        fs::read(path).and_then(|bytes| milena_text::decode(&bytes).strict().map_err(std::io::Error::other));
+    token.map_err(|error| format!("the token in {path} cannot be read: {error}"))
 }
 
 /// The state of one SASL exchange.

@@ -21,6 +21,9 @@ pub enum NotPem {
     /// The private key is password-protected.
     #[error("the private key is encrypted: decrypt it with `openssl pkey -in FILE`")]
     Encrypted,
+    /// A section is in UTF-16, but the text does not start with a byte order mark.
+    #[error("the PEM text is UTF-16 without a byte order mark: save as UTF-8")]
+    Utf16,
 }
 
 /// Returns all certificates in a PEM text.
@@ -28,15 +31,14 @@ pub enum NotPem {
 /// # Errors
 /// Fails if there is no certificate or if any is malformed.
 pub fn read_certificates(text: &[u8]) -> Result<Vec<CertificateDer<'static>>, NotPem> {
-    let all: Option<Vec<_>> = certificates(text).into_iter().collect();
+    let all: Option<Vec<_>> = certificates(decode(text)?.lossy()).into_iter().collect();
     let all = all.ok_or(NotPem::Damaged(CERTIFICATE))?;
     if all.is_empty() { Err(NotPem::Missing(CERTIFICATE)) } else { Ok(all) }
 }
 
 /// Returns all certificates in a PEM text, with `None` for each malformed section.
-pub(crate) fn certificates(text: &[u8]) -> Vec<Option<CertificateDer<'static>>> {
-    let text = ascii_only(text);
-    let sections = sections(&text).filter(|(label, _)| matches!(*label, "CERTIFICATE" | "X509 CERTIFICATE"));
+pub(crate) fn certificates(text: &str) -> Vec<Option<CertificateDer<'static>>> {
+    let sections = sections(text).filter(|(label, _)| matches!(*label, "CERTIFICATE" | "X509 CERTIFICATE"));
     sections.map(|(_, body)| body.and_then(bytes).map(Into::into)).collect()
 }
 
@@ -45,8 +47,8 @@ pub(crate) fn certificates(text: &[u8]) -> Vec<Option<CertificateDer<'static>>> 
 /// # Errors
 /// Fails if the key is missing, malformed or encrypted.
 pub fn read_private_key(text: &[u8]) -> Result<PrivateKeyDer<'static>, NotPem> {
-    let text = ascii_only(text);
-    let (label, body) = sections(&text)
+    let text = decode(text)?;
+    let (label, body) = sections(text.lossy())
         .find(|(label, _)| label.ends_with("PRIVATE KEY"))
         .ok_or(NotPem::Missing(PRIVATE_KEY))?;
     let body = body.ok_or(NotPem::Damaged(PRIVATE_KEY))?;
@@ -62,10 +64,10 @@ pub fn read_private_key(text: &[u8]) -> Result<PrivateKeyDer<'static>, NotPem> {
     }
 }
 
-/// Drops NUL and non-ASCII bytes. Because PEM is ASCII, this also decodes the UTF-16 that Windows shells
-/// write.
-fn ascii_only(text: &[u8]) -> String {
-    text.iter().filter(|byte| (1..128).contains(*byte)).copied().map(char::from).collect()
+/// Decodes a PEM file. Refuses a section in UTF-16 without a byte order mark, which would otherwise be skipped.
+fn decode(bytes: &[u8]) -> Result<milena_text::Text, NotPem> {
+    let text = milena_text::decode(bytes);
+    if text.lossy().contains("-\0B\0E\0G\0I\0N") { Err(NotPem::Utf16) } else { Ok(text) }
 }
 
 /// Returns each section's label and body. The body is `None` if the section is unterminated.
@@ -83,7 +85,7 @@ fn sections(text: &str) -> impl Iterator<Item = (&str, Option<&str>)> {
 /// Decodes base64, ignoring line breaks. These may be a literal `\n` if the text passed through a shell or JSON.
 fn bytes(body: &str) -> Option<Vec<u8>> {
     let body = body.replace("\\r", "").replace("\\n", "\n");
-    let letters: String = body.split_ascii_whitespace().collect();
+    let letters: String = body.split_whitespace().collect();
     BASE64_STANDARD.decode(letters).ok()
 }
 
@@ -101,21 +103,27 @@ mod tests {
         let (expected, secret) =
             (read_certificates(certificate.as_bytes()).unwrap(), read_private_key(key.as_bytes()).unwrap());
         let utf16 = |text: &str| text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<u8>>();
-        let saved: [fn(&str) -> String; 6] = [
+        let saved: [fn(&str) -> String; 7] = [
             |text| text.replace('\n', "\r\n"),
             |text| text.replace('\n', " "),
             |text| text.replace('\n', "\\n"),
             |text| text.replace('\n', "\n    "),
+            |text| text.replace('\n', "\n\u{a0}\u{a0}"),
             |text| format!("\u{feff}Bag Attributes: für\n{text}"),
             |text| text.trim_end().to_owned(),
         ];
         for (number, save) in saved.iter().enumerate() {
             let both = save(certificate) + &save(key);
-            for bytes in [both.clone().into_bytes(), utf16(&both)] {
+            for bytes in [[b"f\xfcr\n", both.as_bytes()].concat(), utf16(&format!("\u{feff}{both}"))] {
                 assert_eq!(read_certificates(&bytes).as_ref(), Ok(&expected), "{number}");
                 assert_eq!(read_private_key(&bytes).as_ref(), Ok(&secret), "{number}");
             }
         }
+        assert_eq!(read_private_key(&utf16(key)), Err(NotPem::Utf16));
+        assert_eq!(
+            read_certificates(&[certificate.as_bytes(), &utf16(certificate)].concat()),
+            Err(NotPem::Utf16)
+        );
         assert_eq!(read_private_key(certificate.as_bytes()), Err(NotPem::Missing("private key")));
         assert_eq!(read_certificates(key.as_bytes()), Err(NotPem::Missing("certificate")));
         let protected = key.replace("PRIVATE", "ENCRYPTED PRIVATE");

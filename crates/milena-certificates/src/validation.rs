@@ -153,7 +153,7 @@ pub(crate) fn read_all(text: &str) -> Result<Vec<CertificateInfo>, Unusable> {
     let read = |(index, der): (usize, Option<CertificateDer<'static>>)| {
         der.and_then(read).ok_or(Unusable::Unreadable(index + 1))
     };
-    let all = certificates(text.as_bytes()).into_iter().enumerate();
+    let all = certificates(text).into_iter().enumerate();
     let all = all.map(read).collect::<Result<Vec<_>, _>>()?;
     if all.is_empty() { Err(Unusable::Missing) } else { Ok(all) }
 }

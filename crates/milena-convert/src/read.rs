@@ -5,7 +5,7 @@ mod yaml;
 
 use std::collections::HashMap;
 
-use milena_admin::Properties;
+use milena_text::properties::{self, Entry};
 use serde_json::Value;
 
 use crate::{
@@ -30,19 +30,27 @@ impl Document<'_> {
 pub fn documents(input: &Input) -> Result<Vec<Document<'_>>, Unreadable> {
     let file = input.name.as_str();
     let unreadable = |(line, why)| Unreadable(format!("{file}:{line}: {why}"));
+    let source = milena_text::decode(&input.bytes);
     // Concatenated files contain byte order marks in the middle, and old Windows programs append Ctrl-Z.
-    let text =
-        Properties::decode(&input.bytes).replace('\u{feff}', "").replace("\r\n", "\n").replace('\r', "\n");
+    let text = source.lossy().replace('\u{feff}', "").replace("\r\n", "\n").replace('\r', "\n");
     let text = text.trim_end_matches(['\0', '\u{1a}']);
     if text.contains('\0') {
-        return Err(Unreadable(format!("{file}: not a text file; expected YAML, JSON or properties")));
+        return Err(Unreadable(format!(
+            "{file}: not a text file, or UTF-16 without a byte order mark; expected YAML, JSON or properties: save as UTF-8"
+        )));
     }
     if is_yaml(file, text) {
-        let objects = yaml::objects(text).map_err(unreadable)?;
+        let objects = yaml::objects(text, &source).map_err(unreadable)?;
         return Ok(objects.into_iter().map(|root| Document { file, is_properties: false, root }).collect());
     }
-    let lines = Properties::lines(text).map_err(unreadable)?;
-    let field = |(line, name, value): (usize, String, String)| {
+    let checked = properties::parse(text).map(|entry| {
+        let entry = entry?;
+        source.check(&entry.key, entry.line)?;
+        source.check(&entry.value, entry.line).map(|()| entry)
+    });
+    let entries: Result<Vec<_>, _> = checked.collect();
+    let entries = entries.map_err(|error| unreadable((error.line, error.cause.to_string())))?;
+    let field = |Entry { line, key: name, value }| {
         // Strip the double quotes around a value, as in `key="value"`. Leave passwords and secrets unchanged,
         // because the quotes may be part of them.
         let inner = value.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));
@@ -52,7 +60,7 @@ pub fn documents(input: &Input) -> Result<Vec<Document<'_>>, Unreadable> {
         (name, node)
     };
     let fields: Vec<_> =
-        lines.into_iter().filter(|(_, name, _)| !name.starts_with("```")).map(field).collect();
+        entries.into_iter().filter(|entry| !entry.key.starts_with("```")).map(field).collect();
     let Some(first) = fields.first().map(|(_, node)| node.line) else { return Ok(Vec::new()) };
     Ok(vec![Document { file, is_properties: true, root: map(first, fields) }])
 }

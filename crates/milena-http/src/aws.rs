@@ -118,7 +118,7 @@ impl CredentialChain {
 
     async fn refresh(&self) -> Result<Arc<AwsCredential>, CredentialError> {
         let source = Source::select(&self.variables, &self.region, |path| {
-            fs::read(path).ok().map(|bytes| milena_text::properties::decode(&bytes))
+            fs::read(path).ok().map(|bytes| milena_text::decode(&bytes))
         });
         let (credential, expiration) =
             fetch::with_retries(&self.http, &source.map_err(CredentialError::permanent)?).await?;

@@ -112,7 +112,7 @@ fn take_identity(user: &mut AuthInfo) -> Result<Option<Identity>, Error> {
     let (data, file) = (user.client_certificate_data.take(), user.client_certificate.take());
     let Some(certificates) = read_pem(data.as_deref(), file.as_deref())? else { return Ok(None) };
     let key = read_pem(key_data.as_ref().map(|key| key.expose_secret()), key_file.as_deref())?
-        .map(|key| milena_text::properties::decode(&key))
+        .map(|key| milena_text::decode(&key).lossy().to_owned())
         .ok_or_else(|| invalid("a client certificate has no client key"))?;
     Ok(Some(Identity { certificates, key: Secret(key) }))
 }

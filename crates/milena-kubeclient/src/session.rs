@@ -150,8 +150,10 @@ fn prepare_credentials(user: &mut AuthInfo) -> Result<(), Error> {
     // kube neither decodes nor trims the contents of a token file. If they need that, give kube the token
     // directly. The file is then read again only when the API server rejects the token.
     if let Some(path) = &user.token_file {
-        let bytes = fs::read(path).map_err(|error| Error::File { path: path.into(), error })?;
-        let token = milena_text::properties::decode(&bytes);
+        let failed = |error| Error::File { path: path.into(), error };
+        let bytes = fs::read(path).map_err(failed)?;
+        let token =
+            milena_text::decode(&bytes).strict().map_err(|error| failed(std::io::Error::other(error)))?;
         user.token = (token.trim().as_bytes() != bytes).then(|| token.into());
     }
     if let Some(token) = &mut user.token {

@@ -18,7 +18,7 @@ use milena_crds::{
     user::{SecretKey, UserAuthenticationType},
 };
 
-use super::{files::FileError, manifest::Manifest, store::Store, text};
+use super::{files::FileError, manifest::Manifest, store::Store};
 
 /// Annotation of a KafkaTopic: the spec in the manifest that was last applied, as JSON.
 const LAST_APPLIED: &str = "milena.dev/last-applied";
@@ -296,12 +296,15 @@ fn password(
     let value = value
         .ok_or_else(|| format!("there is no Secret {name} with the key {key} among the applied files"))?;
     // Trim the trailing newline that editors add, as the operator does in Kubernetes.
-    let [raw, decoded] = [String::from_utf8(value.0.clone()).ok(), text::decode(value.0.clone()).ok()]
-        .map(|password| Some(password?.trim_end_matches(['\r', '\n']).to_owned()));
-    // A password in use keeps its byte order mark, because clients send it.
-    raw.filter(|raw| Some(raw) != decoded.as_ref() && is_in_effect(raw))
-        .or(decoded)
-        .filter(|password| !password.is_empty())
-        .map(Some)
-        .ok_or_else(|| format!("{key} of Secret {name} is empty or not valid UTF-8"))
+    let trim = |password: &str| password.trim_end_matches(['\r', '\n']).to_owned();
+    let decoded = milena_text::decode(&value.0).strict().map(|password| trim(&password));
+    // A password in use must not change, because clients send it. It may include a byte order mark, or come
+    // from UTF-16 without one.
+    let raw = str::from_utf8(&value.0).into_iter().flat_map(|raw| [trim(raw), trim(&raw.replace('\0', ""))]);
+    let in_use = raw.filter(|raw| Ok(raw) != decoded.as_ref()).find(|raw| is_in_effect(raw));
+    match in_use.map_or(decoded, Ok) {
+        Ok(password) if password.is_empty() => Err(format!("{key} of Secret {name} is empty")),
+        Ok(password) => Ok(Some(password)),
+        Err(error) => Err(format!("{key} of Secret {name}: {}", error.cause)),
+    }
 }

@@ -3,7 +3,7 @@
 use milena_records::crc32c;
 use serde_json::Value;
 
-use super::{text, yaml};
+use super::yaml;
 
 /// Last line of an editable file, which tells a truncation from the deletion of the last entry.
 pub const END: &str = "# end of file\n";
@@ -16,9 +16,9 @@ pub struct ObjectText {
 }
 
 impl ObjectText {
-    /// Decodes a file, whichever encoding and line endings an editor gave it.
-    pub fn parse(bytes: Vec<u8>) -> Result<ObjectText, String> {
-        let text = text::decode(bytes).map_err(|error| format!("line {}: {}", error.line, error.message))?;
+    /// Decodes a file, with any line endings. Bytes that do not decode count as damage, even in a comment.
+    pub fn parse(bytes: &[u8]) -> Result<ObjectText, String> {
+        let text = milena_text::decode(bytes).strict().map_err(|error| error.to_string())?;
         let text = text.replace("\r\n", "\n").replace('\r', "\n");
         let (mut checksum, mut body) = (None, String::with_capacity(text.len()));
         for line in text.split_inclusive('\n') {

@@ -26,11 +26,7 @@ use tracing::warn;
 
 use documents::{Document, documents};
 
-use super::{
-    store::check_rule,
-    text::{self, EncodingError},
-    yaml,
-};
+use super::{store::check_rule, yaml};
 
 /// Largest file that is read, in bytes.
 const MAX_FILE_BYTES: u64 = 64 * 1024 * 1024;
@@ -83,8 +79,8 @@ pub fn read(file: &Path) -> Result<Vec<Manifest>, ManifestError> {
         return Err(refuse(format!("the file has {size} bytes, which exceeds the limit of {limit}")));
     }
     let bytes = fs::read(file).map_err(|error| refuse(format!("cannot be read: {error}")))?;
-    let text = text::decode(bytes)
-        .map_err(|EncodingError { line, message }| ManifestError { line, ..refuse(message) })?;
+    let text = milena_text::yaml::decode(&bytes)
+        .map_err(|error| ManifestError { line: error.line, ..refuse(error.cause.to_string()) })?;
     parse(file, &text)
 }
 

@@ -2,8 +2,9 @@
 
 use std::iter;
 
+use crate::{Cause, Error};
+
 /// A key and its value.
-#[non_exhaustive]
 pub struct Entry {
     /// The 1-based number of the entry's first line.
     pub line: usize,
@@ -13,17 +14,23 @@ pub struct Entry {
     pub value: String,
 }
 
-/// An invalid escape sequence. The message omits the entry, because it may be a secret.
-#[derive(Debug, thiserror::Error)]
-#[error("\\u must be followed by 4 hex digits; write a literal backslash as \\\\")]
-#[non_exhaustive]
-pub struct InvalidEscape {
-    /// The 1-based number of the entry's first line.
-    pub line: usize,
+/// Decodes a file and returns its entries, as [`parse`] does.
+///
+/// # Errors
+/// An entry does not decode, or has an invalid escape sequence.
+pub fn read(bytes: &[u8]) -> Result<Vec<Entry>, Error> {
+    let text = crate::decode(bytes);
+    let checked = parse(text.lossy()).map(|entry| {
+        let entry = entry?;
+        text.check(&entry.key, entry.line)?;
+        text.check(&entry.value, entry.line)?;
+        Ok(entry)
+    });
+    checked.collect()
 }
 
 /// Returns the entries of `text` in order. If a key is repeated, callers must use its last value.
-pub fn parse(text: &str) -> impl Iterator<Item = Result<Entry, InvalidEscape>> {
+pub fn parse(text: &str) -> impl Iterator<Item = Result<Entry, Error>> {
     let mut lines = text.lines().flat_map(|line| line.split('\r')).map(str::trim_start).zip(1..);
     iter::from_fn(move || {
         let (first, line) = lines.find(|(text, _)| !text.is_empty() && !text.starts_with(['#', '!']))?;
@@ -38,28 +45,8 @@ pub fn parse(text: &str) -> impl Iterator<Item = Result<Entry, InvalidEscape>> {
         // Kafka trims whitespace around a value, even escaped whitespace.
         let value = unescaped(value).map(|value| value.trim_matches(|letter| letter <= ' ').to_owned());
         let entry = unescaped(key).zip(value).map(|(key, value)| Entry { line, key, value });
-        Some(entry.ok_or(InvalidEscape { line }))
+        Some(entry.ok_or(Error { line, cause: Cause::InvalidEscape }))
     })
-}
-
-/// Decodes a text file from UTF-8, UTF-16 (which Windows shells write), or Latin-1 (which Java reads).
-#[must_use]
-pub fn decode(bytes: &[u8]) -> String {
-    let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
-        let units: Vec<u16> = bytes.as_chunks().0.iter().map(|pair| unit(*pair)).collect();
-        String::from_utf16_lossy(&units)
-    };
-    match bytes {
-        [0xff, 0xfe, text @ ..] => utf16(text, u16::from_le_bytes),
-        [0xfe, 0xff, text @ ..] => utf16(text, u16::from_be_bytes),
-        // Without a byte order mark, detect UTF-16 from the first character, which is ASCII.
-        [1..=127, 0, ..] => utf16(bytes, u16::from_le_bytes),
-        [0, 1..=127, ..] => utf16(bytes, u16::from_be_bytes),
-        _ => match str::from_utf8(bytes) {
-            Ok(text) => text.trim_start_matches('\u{feff}').to_owned(),
-            Err(_) => bytes.iter().copied().map(char::from).collect(),
-        },
-    }
 }
 
 /// Splits a line into name and value at `=`, `:` or whitespace.

@@ -3,6 +3,7 @@
 //! `serde_yaml` limits how often aliases are followed but not how much they expand to, so a few kilobytes can stand for
 //! gigabytes. It also buffers all events of a document, which takes a hundred times the length of a dense text.
 //!
+//! - [`decode`] turns a file into text.
 //! - [`check`] checks a whole file, and [`Budget`] checks the documents of a file one by one. Call either before
 //!   `serde_yaml`. Neither builds the document's tree.
 //! - [`limit_memory`] sets the limit for the process. [`Budget::for_stored_file`] ignores it, so that files that Milena has
@@ -37,6 +38,31 @@ pub fn limit_memory(bytes: usize) {
 /// Returns the limit that [`limit_memory`] has set in bytes, or `usize::MAX`.
 pub fn memory_limit() -> usize {
     LIMIT.get().copied().unwrap_or(usize::MAX)
+}
+
+/// Decodes a YAML file.
+///
+/// # Errors
+/// Text outside the comments does not decode, or the file contains NUL.
+pub fn decode(bytes: &[u8]) -> Result<String, crate::Error> {
+    let text = crate::decode(bytes);
+    if text.is_lossless() || text.lossy().contains('\0') {
+        return text.strict();
+    }
+    let mut last_line = 1;
+    for event in Events::new(text.lossy()) {
+        let Ok((event, line)) = event else {
+            // After a syntax error, values cannot be told from comments.
+            let mut rest = text.lossy().lines().zip(1..).filter(|(_, line)| *line >= last_line);
+            rest.try_for_each(|(value, line)| text.check(value, line))?;
+            break;
+        };
+        if let Event::Scalar { text: value, .. } = event {
+            text.check(&value, line)?;
+        }
+        last_line = line;
+    }
+    Ok(text.text)
 }
 
 /// Checks that a whole YAML file can be deserialized within its memory budget.

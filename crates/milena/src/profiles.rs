@@ -6,7 +6,6 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use milena_admin::Properties;
 use serde::{Deserialize, Serialize};
 use tempfile::NamedTempFile;
 
@@ -49,7 +48,9 @@ impl Profiles {
     pub fn load() -> Result<Profiles, CommandError> {
         let Some(path) = path().filter(|path| path.exists()) else { return Ok(Profiles::default()) };
         let bytes = fs::read(&path).map_err(|error| CommandError::new(error).context(path.display()))?;
-        serde_yaml::from_str(&Properties::decode(&bytes)).map_err(|error| {
+        let text = milena_text::yaml::decode(&bytes)
+            .map_err(|error| CommandError::new(error).context(path.display()))?;
+        serde_yaml::from_str(&text).map_err(|error| {
             // The error's own text can quote a password.
             let line = error.location().map_or(1, |location| location.line());
             CommandError::new(format!("{}:{line}: invalid YAML, or an unknown field", path.display()))

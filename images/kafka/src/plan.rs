@@ -13,7 +13,6 @@ pub mod tls;
 
 use std::{collections::BTreeMap, net::IpAddr, path::Path};
 
-use milena_admin::Properties;
 use milena_crds::settings::{Effect, broker_setting};
 
 use crate::{
@@ -53,8 +52,16 @@ pub struct FileSystem<'a> {
 }
 
 impl FileSystem<'_> {
+    /// Reads PEM, or a file that Milena wrote.
     fn text(&self, path: &str) -> Result<String, String> {
-        Ok(Properties::decode(&(self.read)(path)?))
+        Ok(milena_text::decode(&(self.read)(path)?).lossy().to_owned())
+    }
+
+    /// Reads a file that contains only a password or a list of passwords.
+    fn password(&self, path: &str) -> Result<String, String> {
+        let text =
+            milena_text::decode(&(self.read)(path)?).strict().map_err(|error| format!("{path}: {error}"))?;
+        Ok(text.trim_end().to_owned())
     }
 
     fn has_data(&self, dir: &str) -> bool {

@@ -13,7 +13,6 @@ pub mod zookeeper;
 
 use std::{collections::BTreeMap, env, fs, future::pending, net::IpAddr, path::Path};
 
-use milena_admin::Properties;
 use tokio::{
     signal::unix::{Signal, SignalKind, signal},
     sync::{mpsc, oneshot},
@@ -121,9 +120,9 @@ fn read(file: &str) -> Result<Vec<u8>, String> {
 }
 
 fn add_file(settings: &mut Settings, file: &str) -> CliResult {
-    let lines = Properties::lines(&Properties::decode(&read(file)?));
-    for (_, name, value) in lines.map_err(|(line, why)| format!("{file}:{line}: {why}"))? {
-        settings.set(&name, &value);
+    let entries = milena_text::properties::read(&read(file)?);
+    for entry in entries.map_err(|error| format!("{file}:{}: {}", error.line, error.cause))? {
+        settings.set(&entry.key, &entry.value);
     }
     Ok(())
 }

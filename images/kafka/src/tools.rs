@@ -109,9 +109,9 @@ fn client_settings(flags: &Flags, files: &[&str], pairs: &[&str]) -> CliResult<P
 /// Returns the entries of a properties file.
 fn read_properties(file: &str) -> CliResult<Vec<(String, String)>> {
     let bytes = std::fs::read(file).map_err(|error| format!("{file} cannot be read: {error}"))?;
-    let lines = Properties::lines(&Properties::decode(&bytes))
-        .map_err(|(line, why)| format!("{file}:{line}: {why}"))?;
-    Ok(lines.into_iter().map(|(_, name, value)| (name, value)).collect())
+    let entries = milena_text::properties::read(&bytes)
+        .map_err(|error| format!("{file}:{}: {}", error.line, error.cause))?;
+    Ok(entries.into_iter().map(|entry| (entry.key, entry.value)).collect())
 }
 
 /// Returns the config defined by the container's environment variables.
@@ -188,7 +188,7 @@ fn add_login_of_jaas_file(properties: &mut Properties) -> CliResult {
     };
     let unreadable = |why: &dyn std::fmt::Display| format!("{file} cannot be read: {why}");
     let text = std::fs::read(file).map_err(|error| unreadable(&error))?;
-    let login = jaas::client_login(&Properties::decode(&text)).map_err(|why| unreadable(&why))?;
+    let login = jaas::client_login(text).map_err(|why| unreadable(&why))?;
     let (name, password) =
         login.ok_or_else(|| format!("{file} has no KafkaClient with username and password"))?;
     properties.set("sasl.username", name);

@@ -69,7 +69,7 @@ pub const TARGETS: &[Target] = &[
     Target {
         name: "offsets_csv",
         longest: 512,
-        run: |input| _ = milena_admin::parse_offsets_csv(&String::from_utf8_lossy(input), "g"),
+        run: |input| _ = milena_admin::parse_offsets_csv(input, "g"),
         seeds: || vec![b"topic;partition;offset\r\na;0;5\r\n".to_vec(), b"\"g\",a,0,5\nh,a,0,6\n".to_vec()],
     },
     Target { name: "yaml", longest: 4096, run: yaml::check, seeds: yaml::samples },

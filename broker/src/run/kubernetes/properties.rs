@@ -6,7 +6,11 @@ use tracing::warn;
 /// Returns the entries of `text`. An invalid entry is skipped, so that it cannot keep the broker from starting.
 pub fn parse(text: &str) -> Config {
     let entries = milena_text::properties::parse(text).filter_map(|entry| {
-        entry.inspect_err(|error| warn!(line = error.line, %error, "ignoring an invalid config entry")).ok()
+        entry
+            .inspect_err(
+                |error| warn!(line = error.line, error = %error.cause, "ignoring an invalid config entry"),
+            )
+            .ok()
     });
     entries.map(|entry| (entry.key, entry.value.into())).collect()
 }

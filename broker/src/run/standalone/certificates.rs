@@ -119,7 +119,7 @@ fn read(path: &Path) -> Result<String, String> {
     if fs::metadata(path).map_err(|error| failed(&error))?.len() > MAX_BYTES {
         return Err(failed(&"it is too large for a certificate or a key"));
     }
-    Ok(milena_text::properties::decode(&fs::read(path).map_err(|error| failed(&error))?))
+    Ok(milena_text::decode(&fs::read(path).map_err(|error| failed(&error))?).lossy().to_owned())
 }
 
 #[cfg(test)]

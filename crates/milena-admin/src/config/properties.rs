@@ -8,9 +8,6 @@ use crate::{Error, Result};
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Properties(BTreeMap<String, String>);
 
-/// A 1-based line number, and the name and value on that line.
-type Line = (usize, String, String);
-
 /// librdkafka property names, each with its name in the Java client.
 const PROPERTY_SYNONYMS: &[(&str, &str)] = &[
     ("metadata.broker.list", "bootstrap.servers"),
@@ -44,42 +41,20 @@ impl Properties {
     pub fn read(path: &Path) -> Result<Properties> {
         let bytes = fs::read(path)
             .map_err(|error| Error::Setting(format!("{} cannot be read: {error}", path.display())))?;
-        Properties::parse(&Properties::decode(&bytes))
-            .map_err(|error| Error::Setting(format!("{}: {error}", path.display())))
+        Properties::parse(bytes).map_err(|error| Error::Setting(format!("{}: {error}", path.display())))
     }
 
-    /// Parses text in the Java properties format.
+    /// Parses the content of a Java properties file.
     ///
     /// # Errors
-    /// Returns [`Error::Setting`] for an invalid escape sequence.
-    pub fn parse(text: &str) -> Result<Properties> {
-        let lines =
-            Properties::lines(text).map_err(|(line, why)| Error::Setting(format!("line {line}: {why}")))?;
+    /// Returns [`Error::Setting`] for a property that does not decode or has an invalid escape sequence.
+    pub fn parse(content: impl AsRef<[u8]>) -> Result<Properties> {
+        let entries = milena_text::properties::read(content.as_ref());
         let mut properties = Properties::default();
-        for (_, name, value) in lines {
-            properties.set(&name, value);
+        for entry in entries.map_err(|error| Error::Setting(error.to_string()))? {
+            properties.set(&entry.key, entry.value);
         }
         Ok(properties)
-    }
-
-    /// Returns the 1-based line number, name and value of each property in `text`. Does not map librdkafka
-    /// names to Java names.
-    ///
-    /// # Errors
-    /// Returns the line number and a description of an invalid escape sequence.
-    pub fn lines(text: &str) -> std::result::Result<Vec<Line>, (usize, String)> {
-        milena_text::properties::parse(text)
-            .map(|entry| match entry {
-                Ok(entry) => Ok((entry.line, entry.key, entry.value)),
-                Err(error) => Err((error.line, error.to_string())),
-            })
-            .collect()
-    }
-
-    /// Decodes a text file from UTF-8, UTF-16 (which Windows shells write), or Latin-1 (which Java reads).
-    #[must_use]
-    pub fn decode(bytes: &[u8]) -> String {
-        milena_text::properties::decode(bytes)
     }
 
     /// Sets a property by its Java or librdkafka name.
@@ -191,23 +166,9 @@ mod tests {
     }
 
     #[test]
-    fn decodes_utf8_utf16_and_latin1() {
-        let line = "sasl.password=größe\n";
-        let utf16 =
-            |order: fn(u16) -> [u8; 2]| format!("\u{feff}{line}").encode_utf16().flat_map(order).collect();
-        let latin1 = line.chars().map(|letter| u8::try_from(u32::from(letter)).unwrap()).collect();
-        for bytes in [
-            line.as_bytes().to_vec(),
-            format!("\u{feff}{line}").into_bytes(),
-            utf16(u16::to_le_bytes),
-            utf16(u16::to_be_bytes),
-            latin1,
-        ] {
-            assert_eq!(
-                Properties::parse(&Properties::decode(&bytes)).unwrap().get("sasl.password"),
-                Some("größe")
-            );
-        }
+    fn latin1_password_is_refused_without_printing_it() {
+        let error = Properties::parse(b"# f\xfcr\nsasl.password=gr\xf6\xdfe\n").unwrap_err();
+        assert_eq!(error.to_string(), "line 2: the text is in an unsupported encoding; save as UTF-8");
     }
 
     #[test]
@@ -215,7 +176,7 @@ mod tests {
         let both =
             "ssl.ca.location=/ca\nsasl.mechanisms=PLAIN\nmetadata.broker.list=a:1\nlinger.ms=5\ngroup.id=g\n";
         let properties =
-            Properties::parse(&format!("{both}metrics.context.team=a\nsecurty.protocol=SSL")).unwrap();
+            Properties::parse(format!("{both}metrics.context.team=a\nsecurty.protocol=SSL")).unwrap();
         assert_eq!(properties.get("ssl.truststore.location"), Some("/ca"));
         assert_eq!(properties.get("bootstrap.servers"), Some("a:1"));
         assert_eq!(properties.unknown().collect::<Vec<_>>(), ["securty.protocol"]);
@@ -227,7 +188,7 @@ mod tests {
     proptest! {
         #[test]
         fn arbitrary_input_does_not_panic(bytes: Vec<u8>, letters in "[a=\\\\u0-9\n ]*") {
-            let _ = Properties::parse(&Properties::decode(&bytes));
+            let _ = Properties::parse(bytes);
             let _ = Properties::parse(&letters);
         }
     }

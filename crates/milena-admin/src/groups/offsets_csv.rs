@@ -25,14 +25,17 @@ pub fn format_offsets_csv(offsets: &Offsets) -> String {
 ///
 /// # Errors
 /// Returns a message if a line is invalid or contradicts an earlier line, or if no line applies to the group.
-pub fn parse_offsets_csv(text: &str, group: &str) -> Result<Offsets, String> {
+pub fn parse_offsets_csv(content: impl AsRef<[u8]>, group: &str) -> Result<Offsets, String> {
+    let text = milena_text::decode(content.as_ref());
     let (mut offsets, mut has_groups) = (Offsets::new(), None);
-    for (number, line) in (1_u64..).zip(text.replace("\r\n", "\n").split(['\n', '\r'])) {
+    for (number, line) in (1_usize..).zip(text.lossy().replace("\r\n", "\n").split(['\n', '\r'])) {
         let line = line.trim_matches(|it: char| it.is_whitespace() || DELIMITERS.contains(&it));
-        let Some(row) = DELIMITERS.into_iter().find_map(|delimiter| parse_row(line, delimiter)) else {
-            if has_no_data(line) {
-                continue;
-            }
+        let row = DELIMITERS.into_iter().find_map(|delimiter| parse_row(line, delimiter));
+        if row.is_none() && has_no_data(line) && !line.contains('\0') {
+            continue;
+        }
+        text.check(line, number).map_err(|error| error.to_string())?;
+        let Some(row) = row else {
             return Err(format!(
                 "line {number}: expected TOPIC,PARTITION,OFFSET or GROUP,TOPIC,PARTITION,OFFSET with only digits \
                  in the numbers, but found `{line:.300}`"

@@ -178,16 +178,21 @@ fn read_variables(location: &Location, options: &Options) -> Result<Variables, S
             let entry = entry.map_err(|error| failed(folder, error))?;
             let path = entry.path();
             if path.is_file() {
-                let value =
-                    milena_text::properties::decode(&fs::read(&path).map_err(|error| failed(&path, error))?);
-                all.insert(entry.file_name().to_string_lossy().to_ascii_lowercase(), value.trim().to_owned());
+                let name = entry.file_name().to_string_lossy().to_ascii_lowercase();
+                let text = milena_text::decode(&fs::read(&path).map_err(|error| failed(&path, error))?);
+                // A Secret may also hold files for other programs, and PEM may have any text around its blocks.
+                if ["aws_", "azure_", "google_"].iter().any(|prefix| name.starts_with(prefix)) {
+                    text.check(text.lossy(), 1)
+                        .map_err(|error| failed(&path, std::io::Error::other(error)))?;
+                }
+                all.insert(name, text.lossy().trim().to_owned());
             }
         }
     }
     let bundle = all.get("aws_ca_bundle").filter(|path| !path.is_empty() && !all.contains_key(CA_FILE));
     if let Some(path) = bundle.filter(|_| location.scheme() == Scheme::S3) {
         let pem = fs::read(path).map_err(|error| format!("cannot read AWS_CA_BUNDLE, {path}: {error}"))?;
-        all.insert(CA_FILE.to_owned(), milena_text::properties::decode(&pem));
+        all.insert(CA_FILE.to_owned(), milena_text::decode(&pem).lossy().to_owned());
     }
     Ok(all)
 }

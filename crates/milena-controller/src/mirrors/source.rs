@@ -90,20 +90,19 @@ fn overlay(all: &mut BTreeMap<String, String>, later: BTreeMap<String, String>) 
 }
 
 fn settings_of(data: &SecretData) -> Result<BTreeMap<String, String>, String> {
-    let text = |key: &str| {
-        let text = data
-            .get(key)
-            .map(|bytes| str::from_utf8(bytes).map_err(|_| format!("has invalid UTF-8 in the key {key}")));
-        // Strip the byte order mark and the trailing newline that editors may add.
-        Ok::<_, String>(
-            text.transpose()?.map(|text| text.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n'])),
-        )
-    };
     let mut settings = read_properties(data.get(PROPERTIES).map_or(&[], Vec::as_slice))?;
     for (key, setting) in SETTINGS {
-        settings.extend(
-            text(key)?.filter(|text| !text.is_empty()).map(|text| (setting.to_owned(), text.to_owned())),
-        );
+        let text = milena_text::decode(data.get(key).map_or(&[], Vec::as_slice));
+        // Strip the trailing newline that editors may add.
+        let value = text.lossy().trim_end_matches(['\r', '\n']);
+        // PEM may have any text around its blocks.
+        if !setting.starts_with("ssl.") {
+            text.check(value, 1)
+                .map_err(|error| format!("has an error in line {} of {key}: {}", error.line, error.cause))?;
+        }
+        if !value.is_empty() {
+            settings.insert(setting.to_owned(), value.to_owned());
+        }
     }
     if settings.is_empty() {
         let keys = SETTINGS.map(|(key, _)| key).join(", ");
@@ -127,8 +126,7 @@ fn add_defaults(all: &mut BTreeMap<String, String>) {
 }
 
 fn read_properties(bytes: &[u8]) -> Result<BTreeMap<String, String>, String> {
-    milena_text::properties::parse(&milena_text::properties::decode(bytes))
-        .map(|entry| entry.map(|entry| (entry.key, entry.value)))
-        .collect::<Result<_, _>>()
-        .map_err(|error| format!("has an error in line {} of {PROPERTIES}: {error}", error.line))
+    let entries = milena_text::properties::read(bytes)
+        .map_err(|error| format!("has an error in line {} of {PROPERTIES}: {}", error.line, error.cause))?;
+    Ok(entries.into_iter().map(|entry| (entry.key, entry.value)).collect())
 }

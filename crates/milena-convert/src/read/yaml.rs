@@ -2,7 +2,10 @@
 
 use std::collections::{HashMap, HashSet};
 
-use milena_text::yaml::{Event, Events, SyntaxError};
+use milena_text::{
+    Text,
+    yaml::{Event, Events, SyntaxError},
+};
 use serde::de::IgnoredAny;
 
 use super::{map, scalar};
@@ -22,13 +25,13 @@ const SYNTAX_HINTS: &[(&str, &str)] =
     &[("\t", "found a tab character; YAML requires spaces"), ("{{", HELM_TEMPLATE)];
 const HELM_TEMPLATE: &str = "this is a template: convert the output of `helm template` instead";
 
-/// Parses a file into resources, flattening lists.
-pub fn objects(text: &str) -> Result<Vec<Node>, ParseError> {
+/// Parses `text`, which is `source` with normalized line ends, into resources. Flattens lists.
+pub fn objects(text: &str, source: &Text) -> Result<Vec<Node>, ParseError> {
     let text: String = text.split_inclusive('\n').map(normalize_line).collect();
     let mut objects = Vec::new();
     for (lines_before, piece) in pieces(&text) {
         let events = Events::new(piece);
-        let mut reader = Reader { events, lines_before, anchors: HashMap::new(), alias_bytes: 0 };
+        let mut reader = Reader { source, events, lines_before, anchors: HashMap::new(), alias_bytes: 0 };
         reader.documents(&mut objects).map_err(|(line, why)| {
             // The parser may report an error one line before or after its cause.
             let mut near = text.lines().enumerate().take(line + 1).skip(line.saturating_sub(2));
@@ -67,6 +70,7 @@ fn pieces(text: &str) -> Vec<(usize, &str)> {
 }
 
 struct Reader<'a> {
+    source: &'a Text,
     events: Events<'a>,
     lines_before: usize,
     anchors: HashMap<usize, Node>,
@@ -101,6 +105,7 @@ impl<'a> Reader<'a> {
         }
         let (node, anchor) = match event {
             Event::Scalar { text, is_string, anchor } => {
+                self.source.check(&text, line).map_err(|error| (error.line, error.cause.to_string()))?;
                 let value = if is_string { text.as_ref().into() } else { scalar::resolve(&text) };
                 (Node::new(line, Content::Scalar(value, text.into_owned())), anchor)
             }

@@ -13,7 +13,6 @@ fn encoding_and_line_endings_do_not_matter() {
             text.replace('\n', "\r").into_bytes(),
             format!("\u{feff}{}\u{1a}", text.trim_end()).into_bytes(),
             utf16(&format!("\u{feff}{text}")),
-            utf16(&text),
             [text.as_bytes(), b"# f\xfcr\n"].concat(),
         ];
         saved.extend(name.ends_with(".yaml").then(|| text.replace("\n  ", "\n\u{a0}\u{a0}").into_bytes()));
@@ -30,6 +29,19 @@ fn encoding_and_line_endings_do_not_matter() {
             expected.objects,
             "{name}"
         );
+    }
+}
+
+#[test]
+fn values_that_do_not_decode_are_refused() {
+    let utf16: Vec<u8> = "broker.id=1".encode_utf16().flat_map(u16::to_le_bytes).collect();
+    for (bytes, start) in [
+        (&b"# f\xfcr\nbroker.rack=f\xfcr"[..], "f:2: "),
+        (b"kind: Kafka # f\xfcr\nmetadata:\n  name: f\xfcr", "f:3: "),
+        (&utf16, "f: not a text file, or UTF-16 without a byte order mark"),
+    ] {
+        let error = converted("f", bytes).unwrap_err().to_string();
+        assert!(error.starts_with(start) && error.ends_with("save as UTF-8"), "{error}");
     }
 }
 

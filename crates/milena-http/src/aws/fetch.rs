@@ -139,8 +139,9 @@ async fn fetch(http: &CloudClient, source: &Source) -> Result<Credentials> {
 }
 
 fn read_token(path: &str) -> Result<String> {
-    let token = fs::read(path).map_err(|error| CredentialError::permanent(format!("{path}: {error}")))?;
-    Ok(milena_text::properties::decode(&token).trim().to_owned())
+    let token =
+        fs::read(path).and_then(|bytes| milena_text::decode(&bytes).strict().map_err(std::io::Error::other));
+    Ok(token.map_err(|error| CredentialError::permanent(format!("{path}: {error}")))?.trim().to_owned())
 }
 
 async fn send(http: &CloudClient, request: Builder, body: String) -> Result<Response> {

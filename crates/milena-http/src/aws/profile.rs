@@ -2,12 +2,20 @@
 
 use std::collections::BTreeMap;
 
+use milena_text::Text;
+
 /// Returns the profile's properties, or `None` if neither file has it. The credentials file takes precedence.
-pub fn find(name: &str, config: &str, credentials: &str) -> Option<BTreeMap<String, String>> {
+pub fn find(
+    name: &str,
+    config: &Text,
+    credentials: &Text,
+) -> Result<Option<BTreeMap<String, String>>, String> {
     let mut profile: Option<BTreeMap<_, _>> = None;
     for (text, is_config) in [(config, true), (credentials, false)] {
         let mut section = None;
-        for line in text.trim_start_matches('\u{feff}').lines().map(without_comment) {
+        for (line, number) in text.lossy().lines().map(without_comment).zip(1..) {
+            let file = if is_config { "config" } else { "credentials" };
+            text.check(line, number).map_err(|error| format!("the AWS {file} file, {error}"))?;
             if let Some((title, _)) = line.strip_prefix('[').and_then(|line| line.split_once(']')) {
                 let is_selected = match title.trim().strip_prefix("profile ") {
                     Some(title) => is_config && title.trim() == name,
@@ -21,7 +29,7 @@ pub fn find(name: &str, config: &str, credentials: &str) -> Option<BTreeMap<Stri
             }
         }
     }
-    profile
+    Ok(profile)
 }
 
 fn without_comment(line: &str) -> &str {

@@ -27,7 +27,7 @@ impl Source {
     pub fn select(
         variables: &Variables,
         region: &str,
-        read: impl Fn(&str) -> Option<String>,
+        read: impl Fn(&str) -> Option<milena_text::Text>,
     ) -> Result<Source, String> {
         let var = |name: &str| variables.get(name).cloned();
         let is = |name, value| var(name).is_some_and(|set| set.eq_ignore_ascii_case(value));
@@ -62,7 +62,7 @@ impl Source {
             name.as_deref().unwrap_or("default"),
             &file("AWS_CONFIG_FILE", "~/.aws/config").unwrap_or_default(),
             &file("AWS_SHARED_CREDENTIALS_FILE", "~/.aws/credentials").unwrap_or_default(),
-        );
+        )?;
         let property = |key: &str| profile.as_ref()?.get(key).cloned();
         if let Some(token_file) = property("web_identity_token_file") {
             return web_identity(token_file, property("role_arn"), property("role_session_name"));
@@ -150,8 +150,23 @@ mod tests {
         let files = BTreeMap::from([("/home/.aws/config", CONFIG), ("/home/.aws/credentials", CREDENTIALS)]);
         format!(
             "{:?}",
-            Source::select(&variables, "cn-north-1", |path| files.get(path).map(ToString::to_string))
+            Source::select(&variables, "cn-north-1", |path| files
+                .get(path)
+                .map(|text| milena_text::decode(text.as_bytes())))
         )
+    }
+
+    #[test]
+    fn latin1_is_accepted_only_in_comments() {
+        let variables = Variables::from([("AWS_CONFIG_FILE".to_owned(), "config".to_owned())]);
+        let select = |secret: &[u8]| {
+            let file =
+                [b"# f\xfcr\n[default]\naws_access_key_id = a\naws_secret_access_key = ", secret].concat();
+            Source::select(&variables, "eu-west-1", |_| Some(milena_text::decode(&file))).map(drop)
+        };
+        assert_eq!(select(b"b # f\xfcr"), Ok(()));
+        let error = select(b"f\xfcr").unwrap_err();
+        assert!(error.contains("line 4") && error.ends_with("save as UTF-8"), "{error}");
     }
 
     #[test]

@@ -253,5 +253,5 @@ fn read(path: &Path) -> Result<ObjectText, FileError> {
     if size > MAX_OBJECT_BYTES {
         return Err(invalid(format!("its size of {size} bytes exceeds the limit of {MAX_OBJECT_BYTES}")));
     }
-    ObjectText::parse(fs::read(path).map_err(failed("read", path))?).map_err(invalid)
+    ObjectText::parse(&fs::read(path).map_err(failed("read", path))?).map_err(invalid)
 }

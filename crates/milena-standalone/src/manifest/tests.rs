@@ -248,6 +248,16 @@ fn utf16_manifest_is_accepted() {
 }
 
 #[test]
+fn latin1_is_accepted_only_in_comments() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&file, [b"# f\xfcr\n", TOPIC.as_bytes()].concat()).unwrap();
+    assert!(matches!(read(file.path()).unwrap().as_slice(), [Manifest::Topic(_)]));
+    fs::write(&file, b"# f\xfcr\nkind: Secret\nstringData: {password: f\xfcr}\n").unwrap();
+    let error = read(file.path()).unwrap_err().to_string();
+    assert!(error.ends_with(":3: the text is in an unsupported encoding; save as UTF-8"), "{error}");
+}
+
+#[test]
 fn invisible_mistakes_are_explained() {
     let wrong = error(&TOPIC.replace("kind: ", "kind:\u{a0}"));
     assert!(wrong.starts_with("topic.yaml:2: there is a no-break space"), "{wrong}");

@@ -7,9 +7,12 @@ pub(super) struct Properties(HashMap<String, String>);
 
 impl Properties {
     pub(super) fn parse(bytes: &[u8]) -> Properties {
-        let text = milena_text::properties::decode(bytes);
+        let text = milena_text::decode(bytes);
         Properties(
-            milena_text::properties::parse(&text).flatten().map(|entry| (entry.key, entry.value)).collect(),
+            milena_text::properties::parse(text.lossy())
+                .flatten()
+                .map(|entry| (entry.key, entry.value))
+                .collect(),
         )
     }
 

@@ -1,6 +1,6 @@
 //! Streams a YAML text as events with line numbers.
 //!
-//! This module uses `granit_parser`; all other code parses YAML with `serde_yaml`. That crate::yaml does not work
+//! This module uses `granit_parser`; all other code parses YAML with `serde_yaml`. That crate does not work
 //! here, because it buffers a whole document before it returns anything, and it exposes neither the position
 //! of a node nor the source text of a number.
 

@@ -108,12 +108,10 @@ async fn password(name: &str) -> Result<String, CommandError> {
     } else {
         stdin.lock().read_until(b'\n', &mut line)?;
     }
-    // UTF-16 without a byte order mark is valid UTF-8, but has NUL bytes.
-    let text = str::from_utf8(&line).ok().filter(|text| !text.contains('\0'));
-    let text = text.ok_or_else(|| {
-        CommandError::new("the password must be UTF-8 text, not UTF-16 or another encoding")
-    })?;
-    let password = text.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']);
+    let text = milena_text::decode(&line)
+        .strict()
+        .map_err(|error| CommandError::new(error.cause).context("the password"))?;
+    let password = text.trim_end_matches(['\r', '\n']);
     if password.is_empty() {
         Err(CommandError::new("the password must not be empty"))
     } else {

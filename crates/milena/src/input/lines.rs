@@ -47,16 +47,20 @@ fn read_lines(mut from: impl BufRead, lines: &mpsc::Sender<io::Result<Vec<u8>>>)
     if start.is_empty() {
         return Ok(());
     }
-    refuse_wide_text(start)?;
-    let mut first = true;
+    if is_marked_utf16(start) {
+        return Err(utf16_error(1));
+    }
+    let mut number = 0_u64;
     loop {
+        number += 1;
+        let is_first = number == 1;
         let mut line = Vec::new();
         if from.by_ref().take(MAX_LINE).read_until(b'\n', &mut line)? == 0 {
             return Ok(());
         }
-        // PowerShell's `>>` appends UTF-16LE to any file. The second byte of the line feed has not been read yet.
-        if line.ends_with(b"\r\0\n") {
-            refuse_wide_text(&[line.as_slice(), b"\0"].concat())?;
+        // PowerShell's `>>` appends UTF-16 to any file, so every line is checked.
+        if is_unmarked_utf16(&line) {
+            return Err(utf16_error(number));
         }
         let ends = line.pop_if(|byte| *byte == b'\n').is_some();
         if !ends && u64::try_from(line.len()).is_ok_and(|length| length == MAX_LINE) {
@@ -64,10 +68,10 @@ fn read_lines(mut from: impl BufRead, lines: &mpsc::Sender<io::Result<Vec<u8>>>)
         }
         line.pop_if(|byte| ends && *byte == b'\r');
         // Only warn, because formats such as HL7 have CR within a record.
-        if first && !ends && str::from_utf8(&line).is_ok_and(|text| text.trim_end().contains('\r')) {
+        if is_first && !ends && str::from_utf8(&line).is_ok_and(|text| text.trim_end().contains('\r')) {
             eprintln!("warning: only LF and CRLF end a line, so lines that end in CR become one record");
         }
-        if std::mem::take(&mut first) && line.starts_with(BYTE_ORDER_MARK) {
+        if is_first && line.starts_with(BYTE_ORDER_MARK) {
             line.drain(..BYTE_ORDER_MARK.len());
         }
         if line.is_empty() && !ends {
@@ -80,62 +84,77 @@ fn read_lines(mut from: impl BufRead, lines: &mpsc::Sender<io::Result<Vec<u8>>>)
     }
 }
 
-/// Refuses UTF-16 and UTF-32 instead of converting them, so that a wrong guess cannot alter binary values.
-fn refuse_wide_text(start: &[u8]) -> io::Result<()> {
-    let Some(encoding) = wide_encoding(start) else { return Ok(()) };
-    let message = format!(
-        "the text is {encoding}; convert it with `iconv -f {encoding} -t UTF-8`, or write binary data with --whole"
-    );
-    Err(io::Error::new(io::ErrorKind::InvalidData, message))
+/// Returns the error for a line in UTF-16. Input is never converted, because that could alter binary values.
+fn utf16_error(line: u64) -> io::Error {
+    let message = format!("line {line} is UTF-16; save as UTF-8, or write binary data with --whole");
+    io::Error::new(io::ErrorKind::InvalidData, message)
 }
 
-/// Returns the encoding if an input starts with text in UTF-16 or UTF-32, as Windows shells write it.
-fn wide_encoding(start: &[u8]) -> Option<&'static str> {
-    /// Minimum number of characters that identify text without a byte order mark or a line end.
-    const MIN_CHARACTERS: usize = 5;
-    /// The start of a color code in a log line.
-    const ESCAPE: char = '\x1b';
-    let is_text = |bytes: &[u8], unit: fn([u8; 2]) -> u16, has_mark: bool| {
-        let units: Vec<u16> = bytes.as_chunks().0.iter().map(|pair| unit(*pair)).collect();
-        let has_line_end = units.contains(&u16::from(b'\n'));
-        let ascii = units.iter().filter(|unit| matches!(unit, 0x9 | 0xa | 0xd | 0x20..0x7f)).count();
-        let is_mostly_ascii =
-            ascii * 2 > units.len() && units.len() >= if has_line_end { 2 } else { MIN_CHARACTERS };
-        // Greek, Cyrillic, Hebrew and Arabic are in this range.
-        let letters = units.iter().filter(|unit| matches!(unit, 0x370..0x700)).count();
-        let is_alphabetic = (has_mark || has_line_end)
-            && units.len() >= MIN_CHARACTERS
-            && (ascii + letters) * 2 > units.len();
-        // The buffer may end within a surrogate pair.
-        let whole = match units.as_slice() {
-            [whole @ .., 0xd800..0xdc00] | whole => whole,
-        };
-        let is_printable = bytes.len().is_multiple_of(2)
-            && char::decode_utf16(whole.iter().copied())
-                .all(|it| it.is_ok_and(|it| !it.is_control() || it.is_ascii_whitespace() || it == ESCAPE));
-        // Most pairs of bytes are printable, so a byte order mark alone does not identify text.
-        let is_other_text = is_printable && ((has_mark && ascii > 0) || is_alphabetic);
-        // A binary line can start like UTF-16, but its line end is a single byte.
-        (is_mostly_ascii || is_other_text) && !units.contains(&0) && (has_line_end || !bytes.ends_with(b"\n"))
-    };
-    match start {
-        [0xff, 0xfe, 0, 0, _, _, 0, 0, ..] | [0, 0, 0xfe, 0xff, 0, 0, ..] => Some("UTF-32"),
-        [0xff, 0xfe, text @ ..] => is_text(text, u16::from_le_bytes, true).then_some("UTF-16"),
-        [0xfe, 0xff, text @ ..] => is_text(text, u16::from_be_bytes, true).then_some("UTF-16"),
-        _ if is_text(start, u16::from_le_bytes, false) => Some("UTF-16LE"),
-        _ => is_text(start, u16::from_be_bytes, false).then_some("UTF-16BE"),
+/// Returns whether the input starts with a UTF-16 byte order mark and continues as text.
+fn is_marked_utf16(start: &[u8]) -> bool {
+    matches!(start, [0xff, 0xfe, ..] | [0xfe, 0xff, ..]) && {
+        let text = milena_text::decode(start);
+        // The buffer may end within a character.
+        let text = text.lossy().trim_end_matches('\u{fffd}');
+        // Most pairs of bytes are printable, so binary data is ruled out only by some ASCII.
+        text.contains(|it: char| it.is_ascii() && it != '\n')
+            && !text.contains(|it: char| it == '\u{fffd}' || it.is_control() && !"\t\r\n\x1b".contains(it))
     }
+}
+
+/// Returns whether a line, including its end, is at least 4 Latin characters with a NUL byte between each two.
+fn is_unmarked_utf16(line: &[u8]) -> bool {
+    let line = line.strip_prefix(b"\0").unwrap_or(line);
+    let is_latin = |byte: &u8| matches!(byte, b'\t' | b'\n' | b'\r' | b' '..=b'~' | 0xc0..=0xfe);
+    line.len() >= 7 && line.chunks(2).all(|unit| matches!(unit, [byte] | [byte, 0] if is_latin(byte)))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    fn read_all(input: &[u8]) -> io::Result<Vec<Vec<u8>>> {
+        let (lines, mut receiver) = mpsc::channel(LINES_READ_AHEAD);
+        read_lines(input, &lines)?;
+        std::iter::from_fn(|| receiver.try_recv().ok()).collect()
+    }
+
     #[test]
     fn strips_byte_order_mark_and_crlf() {
-        let (lines, mut receiver) = mpsc::channel(LINES_READ_AHEAD);
-        read_lines(&b"\xef\xbb\xbfone\r\n\xef\xbb\xbftwo\r\n\r\nlast\r"[..], &lines).unwrap();
-        let read: Vec<_> = std::iter::from_fn(|| receiver.try_recv().ok()).map(Result::unwrap).collect();
+        let read = read_all(b"\xef\xbb\xbfone\r\n\xef\xbb\xbftwo\r\n\r\nlast\r").unwrap();
         assert_eq!(read, [&b"one"[..], b"\xef\xbb\xbftwo", b"", b"last\r"]);
+    }
+
+    #[test]
+    fn utf16_is_refused_with_its_line() {
+        for order in [u16::to_le_bytes, u16::to_be_bytes] {
+            let refusal = |before: &[u8], text: &str| {
+                let input: Vec<u8> =
+                    before.iter().copied().chain(text.encode_utf16().flat_map(order)).collect();
+                read_all(&input).unwrap_err().to_string()
+            };
+            for text in ["\u{feff}上海\r\n", "\u{feff}k", "\u{feff}\x1b[31mОшибка\n", "k:für\nk:b\n", "hello"]
+            {
+                assert!(refusal(b"", text).starts_with("line 1 is UTF-16; save as UTF-8"), "{text}");
+            }
+            assert!(refusal(b"a\r\nb\r\n", "k:b\r\n").starts_with("line 3 is UTF-16"));
+        }
+    }
+
+    #[test]
+    fn binary_and_latin1_lines_keep_their_bytes() {
+        let number = (-300_000_000_000_123_i64).to_be_bytes();
+        for input in [
+            &b"f\xfcr\ngr\xf6\xdfe"[..],
+            b"\xff\xfe\0\x01",
+            b"\xfe\xffabc\na",
+            b"\xff\xfe\x01\x02\n\0\x01\x02",
+            b"a\0b\0\n\0\0\0\0\x01a",
+            b"\xff\0\xff\0\xff\0\xff\0",
+            b"\x80\r\0\n\0",
+            &number,
+        ] {
+            assert_eq!(read_all(input).unwrap().join(&b'\n'), input);
+        }
     }
 }

@@ -20,27 +20,35 @@ pub fn file_in(options: &str) -> Option<&str> {
 }
 
 /// Returns the names and passwords of the users that a broker accepts.
-pub fn users(text: &str) -> Result<Vec<(String, String)>, &'static str> {
-    Ok(modules(text, "KafkaServer")?.iter().flat_map(users_of).collect())
+pub fn users(content: impl AsRef<[u8]>) -> Result<Vec<(String, String)>, String> {
+    Ok(modules(content.as_ref(), "KafkaServer")?.iter().flat_map(users_of).collect())
 }
 
 /// Returns a client's user name and password.
-pub fn client_login(text: &str) -> Result<Option<(String, String)>, &'static str> {
-    Ok(modules(text, "KafkaClient")?.iter().find_map(own_login))
+pub fn client_login(content: impl AsRef<[u8]>) -> Result<Option<(String, String)>, String> {
+    Ok(modules(content.as_ref(), "KafkaClient")?.iter().find_map(own_login))
 }
 
 /// Returns the login modules in the sections whose names end with `section`. Errors never quote the input,
 /// which may contain a password anywhere.
-fn modules(text: &str, section: &str) -> Result<Vec<Module>, &'static str> {
-    let mut letters = text.chars().peekable();
+fn modules(content: &[u8], section: &str) -> Result<Vec<Module>, String> {
+    let text = milena_text::decode(content);
+    let mut letters = text.lossy().chars().peekable();
+    let mut next_token = || {
+        let token = token(&mut letters)?;
+        if let Some(Token::Word(word)) = &token {
+            text.check(word, 1).map_err(|error| error.to_string())?;
+        }
+        Ok::<_, String>(token)
+    };
     let (mut modules, mut words, mut options) = (Vec::new(), Vec::<String>::new(), BTreeMap::new());
     let mut is_wanted = true;
     loop {
-        match token(&mut letters)? {
+        match next_token()? {
             Some(Token::Word(word)) => words.push(word),
-            Some(Token::Sign('=')) => match (words.pop(), token(&mut letters)?) {
+            Some(Token::Sign('=')) => match (words.pop(), next_token()?) {
                 (Some(name), Some(Token::Word(value))) => drop(options.insert(name, value)),
-                _ => return Err("expected an option such as user_alice=\"secret\""),
+                _ => return Err("expected an option such as user_alice=\"secret\"".to_owned()),
             },
             Some(Token::Sign('{')) => is_wanted = words.drain(..).any(|name| name.ends_with(section)),
             end => {

@@ -82,8 +82,11 @@ fn jaas_users(
     settings: &mut Settings,
     file_system: &FileSystem<'_>,
 ) -> Result<Vec<(String, String)>, String> {
-    let mut texts: Vec<_> =
-        settings.take_ending("sasl.jaas.config").into_iter().map(|text| ("sasl.jaas.config", text)).collect();
+    let mut texts: Vec<_> = settings
+        .take_ending("sasl.jaas.config")
+        .into_iter()
+        .map(|text| ("sasl.jaas.config", text.into_bytes()))
+        .collect();
     let options = settings.get("opts").unwrap_or_default().to_owned();
     let named = jaas::file_in(&options);
     if named.is_some() {
@@ -92,7 +95,7 @@ fn jaas_users(
     // Skip Bitnami's standard JAAS paths here, because the file may not exist. Bitnami's own image creates it
     // at startup, from a mounted JAAS file or from environment variables.
     match named.filter(|file| !(settings.for_bitnami && BITNAMI_JAAS_FILES.contains(file))) {
-        Some(file) => match file_system.text(file) {
+        Some(file) => match (file_system.read)(file) {
             Ok(text) => texts.push((file, text)),
             // Tolerate an unreadable JAAS file. Confluent's image requires `KAFKA_OPTS` to name a file even
             // if `sasl.jaas.config` is set, in which case Kafka never opens it.
@@ -101,13 +104,13 @@ fn jaas_users(
         },
         None => {
             if let Some(file) = BITNAMI_JAAS_FILES.into_iter().find(|file| (file_system.exists)(file)) {
-                texts.push((file, file_system.text(file)?));
+                texts.push((file, (file_system.read)(file)?));
             }
         }
     }
     let mut users = Vec::new();
     for (place, text) in texts {
-        users.extend(jaas::users(&text).map_err(|why| format!("{place} cannot be read: {why}"))?);
+        users.extend(jaas::users(text).map_err(|why| format!("{place} cannot be read: {why}"))?);
     }
     Ok(users)
 }
@@ -121,7 +124,7 @@ fn bitnami_users(
 ) -> Result<Vec<(String, String)>, String> {
     let has_default = is_alone && settings.for_bitnami;
     let mut said = |name: &str| match settings.take(&format!("{name}.file")) {
-        Some(file) => file_system.text(&file).map(|text| Some(text.trim_end().to_owned())),
+        Some(file) => file_system.password(&file).map(Some),
         None => Ok(settings.take(name)),
     };
     let parts = |text: Option<String>, usual: &str| -> Vec<String> {

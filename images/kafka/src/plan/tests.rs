@@ -129,6 +129,16 @@ fn users_come_from_settings_from_a_file_and_from_bitnamis_variables() {
         format!(r#"{file} KafkaClient {{ x.PlainLoginModule required username=carol password="c d"; }};"#);
     assert_eq!(jaas::client_login(&with_client), Ok(Some(("carol".to_owned(), "c d".to_owned()))));
     assert_eq!(jaas::client_login(file), Ok(None));
+    let login = |password: &[u8]| {
+        jaas::client_login(
+            [b"// f\xfcr\nKafkaClient {\nM required username=a password=", password, b";};"].concat(),
+        )
+    };
+    assert_eq!(login(b"b"), Ok(Some(("a".to_owned(), "b".to_owned()))));
+    assert_eq!(
+        login(b"\"gr\xf6\xdfe\"").unwrap_err(),
+        "line 3: the text is in an unsupported encoding; save as UTF-8"
+    );
     let bitnami = "KAFKA_CFG_LISTENERS=SASL_PLAINTEXT://:9092\n";
     assert_eq!(users(&plan(bitnami)), "user:bitnami");
     assert_eq!(
@@ -332,7 +342,7 @@ proptest! {
     fn arbitrary_variables_do_not_panic(
         values in prop::collection::vec("(SSL|SASL_SSL|://|:|9092|,|@|-?2147483647|é|\\[|\"|=|;|\\{|/|\\*|user_|\\\\| ){0,12}", 4),
     ) {
-        let _ = jaas::users(&values.concat());
+        let _ = jaas::users(values.concat());
         for (name, value) in ["LISTENERS", "ADVERTISED_LISTENERS", "CONTROLLER_QUORUM_VOTERS", "NODE_ID"].iter().zip(&values) {
             let _ = plan_in(&format!("KAFKA_PROCESS_ROLES=broker,controller\nKAFKA_{name}={value}"), &[], &[]);
         }

@@ -120,8 +120,7 @@ impl Finder<'_> {
 
     fn password(&mut self, of: &str) -> Result<Option<String>, String> {
         let (said, file) = (self.take(&format!("{of}.password")), self.take(&format!("{of}.credentials")));
-        let read =
-            |file| self.file_system.text(&format!("{SECRETS}/{file}")).map(|text| text.trim_end().to_owned());
+        let read = |file| self.file_system.password(&format!("{SECRETS}/{file}"));
         said.map(Ok).or_else(|| file.map(read)).transpose()
     }
 

@@ -6,7 +6,7 @@ use std::{
     path::Path,
 };
 
-use milena_admin::{Broker, Cluster, Partition, Properties};
+use milena_admin::{Broker, Cluster, Partition};
 use serde::{Deserialize, Serialize};
 
 use super::StartArgs;
@@ -94,8 +94,8 @@ fn find_broker(brokers: &[Broker], id: i32) -> Result<&Broker, CommandError> {
 }
 
 fn read_file(path: &Path) -> Result<Vec<Target>, CommandError> {
-    let file: PlanFile =
-        serde_json::from_str(&Properties::decode(&fs::read(path)?)).map_err(CommandError::new)?;
+    let text = milena_text::decode(&fs::read(path)?).strict().map_err(CommandError::new)?;
+    let file: PlanFile = serde_json::from_str(&text).map_err(CommandError::new)?;
     if file.partitions.iter().flat_map(|target| &target.log_dirs).any(|dir| dir != "any") {
         return Err(CommandError::new(
             "log_dirs is not supported; remove it from the plan, and the brokers choose the directories",

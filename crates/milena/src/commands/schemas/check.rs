@@ -13,7 +13,7 @@ use milena_schemas::{Level, describe_incompatibility, find_incompatibilities};
 use serde::Serialize;
 use serde_json::json;
 
-use super::files::{Candidate, SchemaOptions, read_objects, read_text};
+use super::files::{Candidate, SchemaOptions, read_bytes, read_objects};
 use crate::{
     CommandError, CommandResult,
     output::{Out, escape::shell_word},
@@ -93,7 +93,9 @@ fn read_paths(places: &[String]) -> Result<Vec<Candidate>, CommandError> {
         };
         files.sort_unstable();
         for file in files {
-            let objects = read_objects(&read_text(&file)?).map_err(|why| match is_manifest(&file) {
+            let text = milena_text::yaml::decode(&read_bytes(&file)?);
+            let text = text.map_err(|error| CommandError::new(error).context(file.display()))?;
+            let objects = read_objects(&text).map_err(|why| match is_manifest(&file) {
                 true => CommandError::new(why),
                 false => CommandError::new_with_advice(why, ADVICE),
             });

@@ -6,10 +6,7 @@ use std::{
     path::Path,
 };
 
-use milena_admin::{
-    Properties,
-    schemas::{Registry, SchemaReference, SchemaText},
-};
+use milena_admin::schemas::{Registry, SchemaReference, SchemaText};
 use milena_schemas::{Format, Level};
 use serde::Deserialize as _;
 use serde_json::Value;
@@ -68,16 +65,20 @@ pub fn subject_and_version(text: &str) -> (&str, Option<i32>) {
     split.unwrap_or((text, None))
 }
 
-/// Reads a text file, or standard input for `-`.
+/// Reads a schema's text from a file, or from standard input for `-`.
 pub fn read_text(file: &Path) -> Result<String, CommandError> {
+    let text = milena_text::decode(&read_bytes(file)?).strict();
+    text.map_err(|error| CommandError::new(error).context(file.display()))
+}
+
+/// Reads a file, or standard input for `-`.
+pub fn read_bytes(file: &Path) -> Result<Vec<u8>, CommandError> {
     let mut bytes = Vec::new();
     let read = match file == Path::new("-") {
         true => io::stdin().read_to_end(&mut bytes).map(|_| bytes),
         false => fs::read(file),
     };
-    let bytes =
-        read.map_err(|error| CommandError::new(format!("{} cannot be read: {error}", file.display())))?;
-    Ok(Properties::decode(&bytes))
+    read.map_err(|error| CommandError::new(format!("{} cannot be read: {error}", file.display())))
 }
 
 /// Detects the schema format from the file extension, or else from keywords that only one format uses.

@@ -7,7 +7,7 @@ use std::{
     path::Path,
 };
 
-use milena_admin::{Change, Cluster, Offsets, Properties, format_offsets_csv, parse_offsets_csv};
+use milena_admin::{Change, Cluster, Offsets, format_offsets_csv, parse_offsets_csv};
 
 use super::{Args, TopicPartitions};
 use crate::{CommandError, CommandResult, input::print_warnings, output::Out};
@@ -64,7 +64,7 @@ fn read(args: &Args, path: &Path) -> Result<Offsets, CommandError> {
     if source.limit() == 0 {
         return Err(CommandError::new(format!("the file must be smaller than {MAX_FILE_MIB} MiB")));
     }
-    select(args, parse_offsets_csv(&Properties::decode(&bytes), &args.group).map_err(CommandError::new)?)
+    select(args, parse_offsets_csv(bytes, &args.group).map_err(CommandError::new)?)
 }
 
 /// Keeps the offsets that `--topic` selects. Fails if it names a topic or partition without an offset.

@@ -10,7 +10,7 @@ use kafka_protocol::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::{Cluster, Error, Result};
+use crate::{Cluster, Error, Resource, Result};
 
 /// Defines an enum whose variants each have a Kafka protocol code and a name.
 macro_rules! codes {
@@ -162,7 +162,8 @@ impl Cluster {
             .retry(async || {
                 let response = self.ask_any(&request, i16::MAX).await?;
                 let message = response.error_message.as_deref();
-                Error::check(response.error_code, message, || "ACLs".to_owned()).map(|()| response)
+                Error::check(response.error_code, message, || Resource::Other("ACLs".to_owned()))
+                    .map(|()| response)
             })
             .await?;
         let mut permissions = Vec::new();
@@ -210,7 +211,9 @@ impl Cluster {
         let request = CreateAclsRequest::default().with_creations(permissions.iter().map(creation).collect());
         self.retry(async || {
             for result in self.ask_controller(&request, i16::MAX).await?.results {
-                Error::check(result.error_code, result.error_message.as_deref(), || "ACLs".to_owned())?;
+                Error::check(result.error_code, result.error_message.as_deref(), || {
+                    Resource::Other("ACLs".to_owned())
+                })?;
             }
             Ok(())
         })
@@ -236,7 +239,9 @@ impl Cluster {
         let request = DeleteAclsRequest::default().with_filters(permissions.iter().map(filter).collect());
         self.retry(async || {
             for result in self.ask_controller(&request, i16::MAX).await?.filter_results {
-                Error::check(result.error_code, result.error_message.as_deref(), || "ACLs".to_owned())?;
+                Error::check(result.error_code, result.error_message.as_deref(), || {
+                    Resource::Other("ACLs".to_owned())
+                })?;
             }
             Ok(())
         })

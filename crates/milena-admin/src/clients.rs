@@ -3,7 +3,7 @@
 use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 
-use crate::{Cluster, Resource, Result};
+use crate::{Cluster, ConfigResource, Result};
 
 /// The read-only broker config in which Milena lists a broker's client connections.
 const CONNECTIONS_CONFIG: &str = "milena.connections";
@@ -34,7 +34,7 @@ impl Cluster {
     /// Fails if a broker does not respond, or the user may not describe broker configs.
     pub async fn connected_clients(&self) -> Result<Option<Vec<ConnectedClient>>> {
         let brokers: Vec<i32> = self.brokers().await?.iter().map(|broker| broker.id).collect();
-        let query = |id| self.json_lists(id, vec![Resource::Broker(id)], CONNECTIONS_CONFIG);
+        let query = |id| self.json_lists(id, vec![ConfigResource::Broker(id)], CONNECTIONS_CONFIG);
         let mut lists: Vec<Vec<ConnectedClient>> = Vec::new();
         for response in join_all(brokers.into_iter().map(query)).await {
             lists.extend(response?.into_values());

@@ -15,7 +15,8 @@ use kafka_protocol::{
 use tokio::time::sleep;
 
 use crate::{
-    Config, Endpoint, Error, Result, Sasl, connection::Connection, schemas::Registry, tls::TlsClient,
+    Config, Endpoint, Error, Resource, Result, Sasl, connection::Connection, schemas::Registry,
+    tls::TlsClient,
 };
 
 /// Backoff between retries of a request.
@@ -227,7 +228,7 @@ impl Cluster {
         }
         self.metadata(&Topics::None).await?;
         let endpoint = self.with_brokers(|known| known.brokers.get(&broker).cloned());
-        endpoint.ok_or_else(|| Error::Missing(format!("broker {broker} among the live brokers")))
+        endpoint.ok_or_else(|| Error::Missing(Resource::LiveBroker(broker)))
     }
 
     /// Returns a connection to any broker. Tries the most recently used broker, then the bootstrap servers,

@@ -23,8 +23,8 @@ use milena_protocol::client::request_frame;
 use tokio::{sync::oneshot, time::timeout};
 
 use crate::{
-    Config, Endpoint, Error, KafkaError, Result, error::classify::TLS_PREFIX, pipe::Pipe, sasl::SaslExchange,
-    tls::TlsClient,
+    AuthenticationFailure, Config, ConnectionFailure, Endpoint, Error, KafkaError, Resource, Result, Server,
+    pipe::Pipe, sasl::SaslExchange, tls::TlsClient,
 };
 
 /// A broker connection that supports concurrent requests.
@@ -32,7 +32,7 @@ use crate::{
 pub struct Connection(Arc<Inner>);
 
 struct Inner {
-    address: String,
+    endpoint: Endpoint,
     client_id: StrBytes,
     patience: Duration,
     pipe: Pipe,
@@ -80,10 +80,11 @@ impl Connection {
         encryption: Option<&TlsClient>,
         endpoint: &Endpoint,
     ) -> Result<Connection> {
-        let unreachable = |reason: String| Error::Unreachable { address: endpoint.to_string(), reason };
         let opened = timeout(config.connect, Connection::establish(config, encryption, endpoint)).await;
-        opened
-            .unwrap_or_else(|_| Err(unreachable(format!("connection timed out after {:?}", config.connect))))
+        opened.unwrap_or_else(|_| {
+            let cause = ConnectionFailure::Other(format!("connection timed out after {:?}", config.connect));
+            Err(Error::Connect { endpoint: Server::Broker(endpoint.clone()), cause })
+        })
     }
 
     async fn establish(
@@ -91,17 +92,13 @@ impl Connection {
         encryption: Option<&TlsClient>,
         endpoint: &Endpoint,
     ) -> Result<Connection> {
-        let address = endpoint.to_string();
-        let unreachable = |reason: String| Error::Unreachable { address: address.clone(), reason };
-        let mut stream = config.dial.dial(endpoint).await.map_err(|error| unreachable(error.to_string()))?;
+        let unreachable = |cause| Error::Connect { endpoint: Server::Broker(endpoint.clone()), cause };
+        let mut stream = config.dial.dial(endpoint).await.map_err(|error| unreachable(error.into()))?;
         if let Some(encryption) = encryption {
-            stream = encryption
-                .encrypt(stream, endpoint)
-                .await
-                .map_err(|error| unreachable(format!("{TLS_PREFIX}{error}")))?;
+            stream = encryption.encrypt(stream, endpoint).await.map_err(unreachable)?;
         }
         let mut inner = Inner {
-            address: address.clone(),
+            endpoint: endpoint.clone(),
             client_id: StrBytes::from_string(config.client_id.clone()),
             patience: config.answer,
             pipe: Pipe::new(stream),
@@ -110,11 +107,11 @@ impl Connection {
             login_ends: OnceLock::new(),
         };
         inner.versions = inner.fetch_api_versions().await.map_err(|error| match error {
-            Error::Lost { reason, .. } => unreachable(reason),
+            Error::Lost { cause, .. } => unreachable(cause),
             other => other,
         })?;
         if let Some(sasl) = &config.sasl {
-            let refused = |reason| Error::Login { address: address.clone(), reason };
+            let refused = |reason| inner.authentication_failed(AuthenticationFailure::Exchange(reason));
             inner.authenticate(sasl.mechanism(), SaslExchange::new(sasl).await.map_err(refused)?).await?;
         }
         Ok(Connection(Arc::new(inner)))
@@ -193,7 +190,7 @@ impl Inner {
     fn version<R: Request>(&self, newest: i16) -> Result<i16> {
         let unsupported = || {
             let api = ApiKey::try_from(R::KEY).map_or_else(|()| R::KEY.to_string(), |key| format!("{key:?}"));
-            Error::Unsupported { address: self.address.clone(), api }
+            Error::Unsupported { address: self.endpoint.to_string(), api }
         };
         let (oldest, latest) = self.versions.get(&R::KEY).copied().ok_or_else(unsupported)?;
         let version = latest.min(R::VERSIONS.max).min(<R::Response as Message>::VERSIONS.max).min(newest);
@@ -207,7 +204,7 @@ impl Inner {
 
     fn decode<D: Decodable>(&self, mut body: Bytes, version: i16) -> Result<D> {
         D::decode(&mut body, version).map_err(|error| Error::Malformed {
-            what: format!("the response from {}", self.address),
+            what: format!("the response from {}", self.endpoint),
             reason: error.to_string(),
         })
     }
@@ -235,8 +232,12 @@ impl Inner {
             .map_err(|reason| self.connection_lost(reason))
     }
 
-    fn connection_lost(&self, reason: String) -> Error {
-        Error::Lost { address: self.address.clone(), reason }
+    fn connection_lost(&self, cause: ConnectionFailure) -> Error {
+        Error::Lost { endpoint: Server::Broker(self.endpoint.clone()), cause }
+    }
+
+    fn authentication_failed(&self, cause: AuthenticationFailure) -> Error {
+        Error::Authentication { endpoint: self.endpoint.clone(), cause }
     }
 
     /// Closes the connection after a timeout. Responses arrive in order, so a missing response would block
@@ -244,7 +245,7 @@ impl Inner {
     fn close_on_timeout(&self, patience: Duration) -> Error {
         let reason = format!("timed out after {patience:?}");
         self.pipe.close(&reason);
-        self.connection_lost(reason)
+        self.connection_lost(ConnectionFailure::Other(reason))
     }
 
     async fn receive(
@@ -256,7 +257,7 @@ impl Inner {
         let response = timeout(patience, receiver).await.map_err(|_| self.close_on_timeout(patience))?;
         let mut response = response.map_err(|_| self.connection_lost(self.pipe.close_reason()))?;
         ResponseHeader::decode(&mut response, header_version).map_err(|error| Error::Malformed {
-            what: format!("the response from {}", self.address),
+            what: format!("the response from {}", self.endpoint),
             reason: error.to_string(),
         })?;
         Ok(response)
@@ -277,7 +278,7 @@ impl Inner {
         if unknown && response.api_keys.is_empty() {
             response = self.ask(&ApiVersionsRequest::default(), 0).await?;
         } else if !unknown {
-            Error::check(response.error_code, None, || self.address.clone())?;
+            Error::check(response.error_code, None, || Resource::Other(self.endpoint.to_string()))?;
         }
         let rows = response.api_keys.iter();
         Ok(rows.map(|row| (row.api_key, (row.min_version, row.max_version))).collect())
@@ -285,20 +286,22 @@ impl Inner {
 
     /// Runs the SASL handshake and authentication.
     async fn authenticate(&self, mechanism: &'static str, mut proof: SaslExchange) -> Result<()> {
-        let refused = |reason| Error::Login { address: self.address.clone(), reason };
+        let refused = |cause| self.authentication_failed(cause);
         let request = SaslHandshakeRequest::default().with_mechanism(StrBytes::from_static_str(mechanism));
         let response = self.ask(&request, self.version::<SaslHandshakeRequest>(1)?).await?;
         if let Some(error) = KafkaError::new(response.error_code, None) {
-            let has: Vec<&str> = response.mechanisms.iter().map(|name| name.as_str()).collect();
-            return Err(refused(format!("{error}; supported mechanisms: {}", has.join(", "))));
+            let supported = response.mechanisms.iter().map(ToString::to_string).collect();
+            return Err(refused(AuthenticationFailure::Mechanism { error, supported }));
         }
         let version = self.version::<SaslAuthenticateRequest>(i16::MAX)?;
         let mut reply = Bytes::new();
-        while let Some(message) = proof.next(&reply).map_err(refused)? {
+        while let Some(message) =
+            proof.next(&reply).map_err(AuthenticationFailure::Exchange).map_err(refused)?
+        {
             let request = SaslAuthenticateRequest::default().with_auth_bytes(message);
             let response = self.ask(&request, version).await?;
             if let Some(error) = KafkaError::new(response.error_code, response.error_message.as_deref()) {
-                return Err(refused(error.to_string()));
+                return Err(refused(AuthenticationFailure::Refused(error)));
             }
             if let Ok(lifetime_ms @ 1..) = u64::try_from(response.session_lifetime_ms) {
                 // Stop using the connection before its SASL session expires, to leave time for in-flight

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use futures::future::try_join_all;
 use serde::{Deserialize, Serialize};
 
-use crate::{Cluster, Resource, Result, ZoneBytes, traffic::growth};
+use crate::{Cluster, ConfigResource, Result, ZoneBytes, traffic::growth};
 
 /// The read-only broker config that lists a [`TopicTraffic`] for each topic.
 pub const TOPIC_TRAFFIC_CONFIG: &str = "milena.topic.traffic";
@@ -222,11 +222,11 @@ impl Cluster {
         ];
         let brokers: Vec<i32> = self.brokers().await?.iter().map(|broker| broker.id).collect();
         let query = |id: &i32| {
-            self.json_lists::<TopicTraffic>(*id, vec![Resource::Broker(*id)], TOPIC_TRAFFIC_CONFIG)
+            self.json_lists::<TopicTraffic>(*id, vec![ConfigResource::Broker(*id)], TOPIC_TRAFFIC_CONFIG)
         };
         let (mut topics, mut supporting) = (BTreeMap::<_, BTreeMap<_, _>>::new(), None);
         for (id, lists) in brokers.iter().zip(try_join_all(brokers.iter().map(query)).await?) {
-            supporting = supporting.or((!lists.is_empty()).then_some(Resource::Broker(*id)));
+            supporting = supporting.or((!lists.is_empty()).then_some(ConfigResource::Broker(*id)));
             for traffic in lists.into_values().flatten() {
                 topics.entry(traffic.topic.clone()).or_default().insert(*id, traffic);
             }

@@ -1,10 +1,14 @@
 //! Error types, and descriptions of Kafka error codes.
 
-pub(crate) mod classify;
+mod connection;
+mod resource;
 
 use std::fmt;
 
 use kafka_protocol::ResponseError;
+
+pub use connection::{AuthenticationFailure, ConnectionFailure, Server};
+pub use resource::Resource;
 
 /// The result of an operation.
 pub type Result<T> = std::result::Result<T, Error>;
@@ -12,41 +16,41 @@ pub type Result<T> = std::result::Result<T, Error>;
 /// Why an operation failed.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum Error {
-    /// The connection to a broker could not be opened.
-    #[error("{address} cannot be reached: {reason}")]
-    Unreachable {
-        /// Host and port.
-        address: String,
-        /// The underlying error.
-        reason: String,
+    /// The connection could not be opened.
+    #[error("{endpoint} cannot be reached: {cause}")]
+    Connect {
+        /// The broker or schema registry.
+        endpoint: Server,
+        /// The cause of the failure.
+        cause: ConnectionFailure,
     },
-    /// The connection broke or the response timed out. The broker may have processed the request.
-    #[error("no response from {address}: {reason}")]
+    /// The connection broke or the response timed out. The server may have processed the request.
+    #[error("no response from {endpoint}: {cause}")]
     Lost {
-        /// Host and port.
-        address: String,
+        /// The broker or schema registry.
+        endpoint: Server,
         /// The I/O error or timeout that ended the wait for the response.
-        reason: String,
+        cause: ConnectionFailure,
     },
     /// The broker rejected the credentials, or the client could not verify the broker.
-    #[error("authentication failed at {address}: {reason}")]
-    Login {
-        /// Host and port.
-        address: String,
+    #[error("authentication failed at {endpoint}: {cause}")]
+    Authentication {
+        /// The broker.
+        endpoint: crate::Endpoint,
         /// The cause of the failure.
-        reason: String,
+        cause: AuthenticationFailure,
     },
     /// The cluster responded with an error code.
-    #[error("{what}: {error}")]
+    #[error("{resource}: {error}")]
     Refused {
-        /// The affected resource, such as `topic sample`.
-        what: String,
+        /// The affected resource.
+        resource: Resource,
         /// The error in the response.
         error: KafkaError,
     },
     /// The resource does not exist.
     #[error("there is no {0}")]
-    Missing(String),
+    Missing(Resource),
     /// The broker and this client have no version of an API in common.
     #[error("{address} does not support {api} in any version that this client supports")]
     Unsupported {
@@ -79,11 +83,11 @@ pub enum Error {
 }
 
 impl Error {
-    /// Turns a nonzero Kafka error code into [`Error::Refused`] for the resource that `what` describes.
-    pub(crate) fn check(code: i16, message: Option<&str>, what: impl FnOnce() -> String) -> Result<()> {
+    /// Turns a nonzero Kafka error code into [`Error::Refused`] for `resource`.
+    pub(crate) fn check(code: i16, message: Option<&str>, resource: impl FnOnce() -> Resource) -> Result<()> {
         match KafkaError::new(code, message) {
             None => Ok(()),
-            Some(error) => Err(Error::Refused { what: what(), error }),
+            Some(error) => Err(Error::Refused { resource: resource(), error }),
         }
     }
 
@@ -97,10 +101,10 @@ impl Error {
         }
     }
 
-    /// Returns a `LEADER_NOT_AVAILABLE` error for `what`.
-    pub(crate) fn leaderless(what: &str) -> Error {
+    /// Returns a `LEADER_NOT_AVAILABLE` error for `resource`.
+    pub(crate) fn leaderless(resource: Resource) -> Error {
         let error = KafkaError { code: ResponseError::LeaderNotAvailable.code(), message: None };
-        Error::Refused { what: what.to_owned(), error }
+        Error::Refused { resource, error }
     }
 
     /// Returns true if the cluster responded with `code`.
@@ -115,7 +119,7 @@ impl Error {
 
     /// Returns true if retrying an idempotent request may succeed, possibly on another broker.
     pub(crate) fn is_transient(&self) -> bool {
-        self.is_retriable() || matches!(self, Error::Unreachable { .. } | Error::Lost { .. })
+        self.is_retriable() || matches!(self, Error::Connect { .. } | Error::Lost { .. })
     }
 
     /// Returns the Kafka protocol error, if this is one.

@@ -33,7 +33,7 @@ use kafka_protocol::{
 };
 use serde::Serialize;
 
-use crate::{Cluster, Error, Result};
+use crate::{Cluster, Error, Resource, Result};
 
 /// A group, as returned by ListGroups.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -73,7 +73,9 @@ impl Cluster {
             let mut groups = Vec::new();
             for (broker, response) in self.ask_all(&ListGroupsRequest::default(), i16::MAX).await? {
                 let response = response?;
-                Error::check(response.error_code, None, || format!("groups of broker {broker}"))?;
+                Error::check(response.error_code, None, || {
+                    Resource::Other(format!("groups of broker {broker}"))
+                })?;
                 groups.extend(response.groups.into_iter().map(|group| Group {
                     name: group.group_id.to_string(),
                     state: group.group_state.to_string(),
@@ -100,11 +102,11 @@ impl Cluster {
             let response = self.retry(async || self.ask(coordinator, &request, i16::MAX).await).await?;
             for result in response.results {
                 let name = result.group_id.to_string();
-                let outcome = Error::check(result.error_code, None, || format!("group {name}"));
+                let outcome = Error::check(result.error_code, None, || Resource::Group(name.to_string()));
                 outcomes.insert(name, outcome);
             }
         }
-        let unknown = |name: &str| Err(Error::Missing(format!("response for group {name}")));
+        let unknown = |name: &str| Err(Error::Missing(Resource::Other(format!("response for group {name}"))));
         let outcome = |name: &String| {
             let outcome = outcomes.remove(name).unwrap_or_else(|| unknown(name));
             (name.clone(), outcome)
@@ -114,7 +116,7 @@ impl Cluster {
 
     async fn find_coordinator(&self, group: &str) -> Result<i32> {
         let coordinator = self.coordinators(&[group.to_owned()]).await?.into_keys().next();
-        coordinator.ok_or_else(|| Error::Missing(format!("coordinator for group {group}")))
+        coordinator.ok_or_else(|| Error::Missing(Resource::Other(format!("coordinator for group {group}"))))
     }
 
     /// Returns the group names, keyed by coordinator. Uses a single request if the broker supports batched
@@ -128,7 +130,7 @@ impl Cluster {
                 let keys = names.iter().map(text).collect();
                 let request = FindCoordinatorRequest::default().with_coordinator_keys(keys);
                 for found in connection.ask(&request, i16::MAX).await?.coordinators {
-                    let what = || format!("group {}", found.key);
+                    let what = || Resource::Group(found.key.to_string());
                     Error::check(found.error_code, found.error_message.as_deref(), what)?;
                     coordinators.entry(found.node_id.0).or_default().push(found.key.to_string());
                 }
@@ -137,7 +139,9 @@ impl Cluster {
             for name in names {
                 let request = FindCoordinatorRequest::default().with_key(text(name));
                 let found = connection.ask(&request, i16::MAX).await?;
-                Error::check(found.error_code, found.error_message.as_deref(), || format!("group {name}"))?;
+                Error::check(found.error_code, found.error_message.as_deref(), || {
+                    Resource::Group(name.to_string())
+                })?;
                 coordinators.entry(found.node_id.0).or_default().push(name.clone());
             }
             Ok(coordinators)

@@ -15,7 +15,7 @@ use milena_reasons::{
 use serde::Serialize;
 use tokio::time::timeout;
 
-use crate::{Cluster, Error, Partition, Resource, Result, Topic, conditions::TIMEOUT};
+use crate::{Cluster, ConfigResource, Error, Partition, Result, Topic, conditions::TIMEOUT};
 
 pub use groups::{UnhealthyGroup, group_unhealthy};
 
@@ -221,15 +221,16 @@ impl Cluster {
 
     async fn minimum_in_sync(&self, topics: &[&Topic]) -> Result<BTreeMap<String, usize>> {
         const MIN_IN_SYNC_SETTING: &str = "min.insync.replicas";
-        let resources: Vec<_> = topics.iter().map(|topic| Resource::Topic(topic.name.clone())).collect();
+        let resources: Vec<_> =
+            topics.iter().map(|topic| ConfigResource::Topic(topic.name.clone())).collect();
         let settings = match self.settings(&resources, Some(&[MIN_IN_SYNC_SETTING])).await {
             Ok(settings) => settings,
             // A user who may not describe configs still gets the rest of the report.
             Err(Error::Refused { .. }) => BTreeMap::new(),
             Err(error) => return Err(error),
         };
-        let minimum = |(resource, settings): (Resource, Vec<crate::Setting>)| {
-            let Resource::Topic(topic) = resource else { return None };
+        let minimum = |(resource, settings): (ConfigResource, Vec<crate::Setting>)| {
+            let ConfigResource::Topic(topic) = resource else { return None };
             let setting = settings.into_iter().find(|setting| setting.name == MIN_IN_SYNC_SETTING)?;
             Some((topic, setting.value?.parse().ok()?))
         };

@@ -13,7 +13,7 @@ use kafka_protocol::{
 use milena_reasons::Reason;
 use serde::{Deserialize, Serialize};
 
-use crate::{Cluster, Error, Resource, Result};
+use crate::{Cluster, ConfigResource, Error, Resource, Result};
 
 /// Tagged field of Fetch. If a request has it, Milena verifies records in closed segments before it sends them.
 /// Other brokers ignore the field.
@@ -97,7 +97,7 @@ impl Cluster {
     /// the topic's configs.
     pub async fn integrity(&self, broker: i32, topic: &str) -> Result<Vec<ReplicaIntegrity>> {
         let lists = self
-            .json_lists(broker, vec![Resource::Topic(topic.to_owned())], ReplicaIntegrity::CONFIG)
+            .json_lists(broker, vec![ConfigResource::Topic(topic.to_owned())], ReplicaIntegrity::CONFIG)
             .await?;
         lists
             .into_values()
@@ -152,7 +152,7 @@ impl Cluster {
     }
 
     async fn set_integrity(&self, broker: i32, topic: &str, command: String) -> Result<()> {
-        let resource = Resource::Topic(topic.to_owned());
+        let resource = ConfigResource::Topic(topic.to_owned());
         let config = AlterableConfig::default()
             .with_name(StrBytes::from_static_str(ReplicaIntegrity::CONFIG))
             .with_value(Some(StrBytes::from_string(command)));
@@ -162,7 +162,9 @@ impl Cluster {
             .with_configs(vec![config]);
         let request = IncrementalAlterConfigsRequest::default().with_resources(vec![change]);
         for response in self.ask(broker, &request, i16::MAX).await?.responses {
-            Error::check(response.error_code, response.error_message.as_deref(), || resource.to_string())?;
+            Error::check(response.error_code, response.error_message.as_deref(), || {
+                Resource::from(&resource)
+            })?;
         }
         Ok(())
     }

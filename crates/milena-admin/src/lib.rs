@@ -67,10 +67,7 @@ pub use conditions::CONDITIONS_TAG;
 pub use config::{Config, Issuer, Properties, Sasl, Tls, jaas_options};
 pub use connection::{Connection, Pending};
 pub use dial::{Dial, Endpoint, Stream, Tcp, host_and_port};
-pub use error::{
-    Error, KafkaError, Result,
-    classify::{AffectedKind, AffectedResource, ConnectionFailure},
-};
+pub use error::{AuthenticationFailure, ConnectionFailure, Error, KafkaError, Resource, Result, Server};
 pub use groups::{
     AssignedPartitions, Change, CommitCoverage, DeadLetter, DeadLetters, Destination, FORCED_RESET_TAG,
     ForcedReset, Group, GroupDetails, GroupMember, GroupWatch, InFlight, LagSummary, Member, PendingRecord,
@@ -90,7 +87,7 @@ pub use reader::{InOrder, Query, Reader, Start};
 pub use reassignments::{Assignment, Reassignment};
 pub use record::{Header, Record};
 pub use record_page::RecordPage;
-pub use resource_configs::{Resource, Setting, Source};
+pub use resource_configs::{ConfigResource, Setting, Source};
 #[cfg(feature = "clouds")]
 pub use sasl::MskIam;
 pub use scan::Span;

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use kafka_protocol::messages::DescribeLogDirsRequest;
 use serde::Serialize;
 
-use crate::{Cluster, Error, KafkaError, Result};
+use crate::{Cluster, Error, KafkaError, Resource, Result};
 
 /// A log directory of a broker.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -84,7 +84,7 @@ impl Cluster {
         let mut failed = None;
         for (broker, response) in self.ask_all(&request, i16::MAX).await? {
             let checked = response.and_then(|response| {
-                Error::check(response.error_code, None, || format!("broker {broker}")).map(|()| response)
+                Error::check(response.error_code, None, || Resource::Broker(broker)).map(|()| response)
             });
             match checked {
                 Ok(response) => {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use milena_reasons::condition_type::READY;
 use serde::{Deserialize, Serialize};
 
-use crate::{Cluster, Error, Resource, Result};
+use crate::{Cluster, ConfigResource, Error, Resource, Result};
 
 /// The read-only broker config in which Milena lists the KafkaMirrors and their status.
 const MIRRORS_CONFIG: &str = "milena.mirrors";
@@ -135,7 +135,7 @@ impl Cluster {
                 .to_owned(),
         );
         for broker in brokers {
-            match self.json_lists(broker.id, vec![Resource::Broker(broker.id)], MIRRORS_CONFIG).await {
+            match self.json_lists(broker.id, vec![ConfigResource::Broker(broker.id)], MIRRORS_CONFIG).await {
                 Ok(lists) => match lists.into_values().next() {
                     Some(mirrors) => return Ok(mirrors),
                     // This broker does not support mirrors. Try the next broker, which may run a newer
@@ -155,7 +155,7 @@ impl Cluster {
     /// # Errors
     /// Fails if the user may not describe the topic's configs, or the broker configs if the topic has a mirror.
     pub async fn mirrored_by(&self, topic: &str) -> Result<Option<String>> {
-        let resources = vec![Resource::Topic(topic.to_owned())];
+        let resources = vec![ConfigResource::Topic(topic.to_owned())];
         let sources: BTreeMap<_, Vec<String>> =
             self.json_lists(None, resources, MIRROR_SOURCE_CONFIG).await?;
         if sources.values().all(Vec::is_empty) {
@@ -179,7 +179,7 @@ impl Cluster {
         // Check first that the mirror exists. The cutover or failback is requested as a config change, which
         // Apache Kafka would store without acting on it.
         if !self.mirrors().await?.iter().any(|mirror| mirror.name == name) {
-            return Err(Error::Missing(format!("mirror {name}")));
+            return Err(Error::Missing(Resource::Other(format!("mirror {name}"))));
         }
         let value = match order {
             MirrorSwitch::Cut => "Here",
@@ -187,6 +187,6 @@ impl Cluster {
             MirrorSwitch::Back => "Source",
         };
         let change = BTreeMap::from([(format!("milena.mirror.{name}.serving"), Some(value.to_owned()))]);
-        self.change_settings(&Resource::Brokers, &change).await
+        self.change_settings(&ConfigResource::Brokers, &change).await
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use crate::{Cluster, Error, Result, Topic};
+use crate::{Cluster, Error, Resource, Result, Topic};
 use futures::future::join_all;
 use milena_protocol::client::{EARLIEST, LATEST, list_offsets_request, offset_at};
 
@@ -111,7 +111,7 @@ impl Cluster {
             }
         }
         let outcome = |place: OffsetLookup| {
-            let what = || format!("partition {} of topic {}", place.1, place.0);
+            let what = || Resource::Partition(place.0.to_string(), place.1);
             let outcome = match responses.get(&(place.0.as_str(), place.1)) {
                 Some(reply) => Error::check(reply.error_code, None, what).map(|()| reply.offset),
                 None => Err(Error::Missing(what())),

@@ -12,7 +12,7 @@ use tokio::{
     task::AbortHandle,
 };
 
-use crate::{Stream, error::classify::PEER_CLOSED};
+use crate::{ConnectionFailure, Stream};
 
 /// Maximum response size, in bytes. The limit also detects a server that speaks another protocol, because its
 /// first bytes decode to a larger length.
@@ -25,7 +25,7 @@ const QUEUED_REQUESTS: usize = 64;
 /// The handle for sending requests on a connection.
 pub struct Pipe {
     requests: mpsc::Sender<Request>,
-    end: Arc<OnceLock<String>>,
+    end: Arc<OnceLock<ConnectionFailure>>,
     task: AbortHandle,
 }
 
@@ -53,7 +53,11 @@ impl Pipe {
     ///
     /// # Errors
     /// Returns the reason if the connection is closed.
-    pub async fn send(&self, correlation_id: i32, frame: Bytes) -> Result<oneshot::Receiver<Bytes>, String> {
+    pub async fn send(
+        &self,
+        correlation_id: i32,
+        frame: Bytes,
+    ) -> Result<oneshot::Receiver<Bytes>, ConnectionFailure> {
         let (reply, receiver) = oneshot::channel();
         let request = Request { frame, waiter: Some(Waiter { correlation_id, reply }) };
         self.requests.send(request).await.map(|()| receiver).map_err(|_| self.close_reason())
@@ -63,13 +67,13 @@ impl Pipe {
     ///
     /// # Errors
     /// Returns the reason if the connection is closed.
-    pub async fn send_one_way(&self, frame: Bytes) -> Result<(), String> {
+    pub async fn send_one_way(&self, frame: Bytes) -> Result<(), ConnectionFailure> {
         self.requests.send(Request { frame, waiter: None }).await.map_err(|_| self.close_reason())
     }
 
     /// Closes the connection, and fails all pending requests.
     pub fn close(&self, reason: &str) {
-        let _ = self.end.set(reason.to_owned());
+        let _ = self.end.set(ConnectionFailure::Other(reason.to_owned()));
         self.task.abort();
     }
 
@@ -79,12 +83,15 @@ impl Pipe {
     }
 
     /// Returns the reason why the connection closed.
-    pub fn close_reason(&self) -> String {
-        self.end.get().cloned().unwrap_or_else(|| "the connection is closed".to_owned())
+    pub fn close_reason(&self) -> ConnectionFailure {
+        self.end
+            .get()
+            .cloned()
+            .unwrap_or_else(|| ConnectionFailure::Other("the connection is closed".to_owned()))
     }
 }
 
-async fn run(stream: Box<dyn Stream>, queue: mpsc::Receiver<Request>, end: Arc<OnceLock<String>>) {
+async fn run(stream: Box<dyn Stream>, queue: mpsc::Receiver<Request>, end: Arc<OnceLock<ConnectionFailure>>) {
     let (read, write) = tokio::io::split(stream);
     let (waiters, waiting) = mpsc::unbounded_channel();
     // Keep the read and write futures alive until the close reason is stored, so that a caller whose request
@@ -98,7 +105,7 @@ async fn run(stream: Box<dyn Stream>, queue: mpsc::Receiver<Request>, end: Arc<O
         ended = &mut reading => ended,
     };
     if let Err(error) = ended {
-        let _ = end.set(error.to_string());
+        let _ = end.set(error.into());
     }
 }
 
@@ -147,7 +154,7 @@ async fn next_frame(read: &mut (impl AsyncRead + Unpin), buffer: &mut BytesMut) 
         }
         buffer.reserve(lacking);
         if read.read_buf(buffer).await? == 0 {
-            return Err(io::Error::new(io::ErrorKind::UnexpectedEof, PEER_CLOSED));
+            return Err(io::Error::new(io::ErrorKind::UnexpectedEof, ConnectionFailure::PeerClosed));
         }
     }
 }
@@ -171,7 +178,7 @@ mod tests {
     use super::*;
 
     impl Pipe {
-        async fn exchange(&self, correlation_id: i32, frame: Bytes) -> Result<Bytes, String> {
+        async fn exchange(&self, correlation_id: i32, frame: Bytes) -> Result<Bytes, ConnectionFailure> {
             self.send(correlation_id, frame).await?.await.map_err(|_| self.close_reason())
         }
     }
@@ -183,7 +190,7 @@ mod tests {
         let waits = pipe.send(1, frame(1, "q").into()).await.unwrap();
         pipe.close("enough");
         assert!(pipe.is_closed() && waits.await.is_err());
-        assert_eq!(pipe.close_reason(), "enough");
+        assert_eq!(pipe.close_reason().to_string(), "enough");
     }
 
     fn frame(correlation_id: i32, body: &str) -> Vec<u8> {
@@ -206,7 +213,7 @@ mod tests {
         let (first, second, ()) = tokio::join!(send(1), send(2), response);
         assert_eq!(first.unwrap()[4..], *b"a");
         assert_eq!(second.unwrap().len(), 1_004);
-        assert_eq!(send(3).await.unwrap_err(), "the peer closed the connection");
+        assert_eq!(send(3).await.unwrap_err(), ConnectionFailure::PeerClosed);
         assert!(pipe.is_closed());
     }
 
@@ -222,7 +229,7 @@ mod tests {
             let (here, mut there) = tokio::io::duplex(64);
             let pipe = Pipe::new(Box::new(here));
             there.write_all(bytes).await.unwrap();
-            assert_eq!(pipe.exchange(1, frame(1, "q").into()).await.unwrap_err(), why);
+            assert_eq!(pipe.exchange(1, frame(1, "q").into()).await.unwrap_err().to_string(), why);
         }
     }
 }

@@ -8,7 +8,7 @@ use kafka_protocol::{
 };
 use serde::{Serialize, Serializer};
 
-use crate::{Cluster, Error, Result, units};
+use crate::{Cluster, Error, Resource, Result, units};
 
 /// A quota entity: a user, a client id, both, or an IP address. Maps each entity type to a name, or to `None`
 /// for the default entity.
@@ -88,7 +88,8 @@ impl Cluster {
             .retry(async || {
                 let response = self.ask_any(&request, i16::MAX).await?;
                 let message = response.error_message.as_deref();
-                Error::check(response.error_code, message, || "quotas".to_owned()).map(|()| response)
+                Error::check(response.error_code, message, || Resource::Other("quotas".to_owned()))
+                    .map(|()| response)
             })
             .await?;
         let mut all: Vec<Quotas> = Vec::new();
@@ -130,7 +131,9 @@ impl Cluster {
         let request = AlterClientQuotasRequest::default().with_entries(vec![entry]);
         self.retry(async || {
             for entry in self.ask_controller(&request, i16::MAX).await?.entries {
-                Error::check(entry.error_code, entry.error_message.as_deref(), || format!("quotas of {of}"))?;
+                Error::check(entry.error_code, entry.error_message.as_deref(), || {
+                    Resource::Other(format!("quotas of {of}"))
+                })?;
             }
             Ok(())
         })

@@ -18,7 +18,7 @@ use tokio::time::sleep;
 
 pub use in_order::InOrder;
 
-use crate::{Cluster, Error, OffsetSpec, Offsets, Record, Result, connection::Connection};
+use crate::{Cluster, Error, OffsetSpec, Offsets, Record, Resource, Result, connection::Connection};
 
 /// The last Fetch version that identifies topics by name instead of id.
 const READER_FETCH_VERSION: i16 = 12;
@@ -212,7 +212,7 @@ impl Reader {
         for partition in &topic.partitions {
             let place = (topic.name.clone(), partition.partition);
             let (Some(first), Some(latest)) = (start.get(&place), latest.get(&place)) else {
-                return Err(Error::leaderless(&format!("partition {} of topic {}", place.1, place.0)));
+                return Err(Error::leaderless(Resource::Partition(place.0.to_string(), place.1)));
             };
             let next = match query.start {
                 Start::Offset(offset) => offset.max(*first),
@@ -283,7 +283,7 @@ impl Reader {
                 // The leader may have changed. Retry after a delay, and for a limited time.
                 position.mark_failing();
                 self.trouble =
-                    Some(Error::leaderless(&format!("partition {partition} of topic {}", self.query.topic)));
+                    Some(Error::leaderless(Resource::Partition(self.query.topic.to_string(), partition)));
             }
         }
         Ok(())
@@ -378,7 +378,7 @@ impl Reader {
     fn take(&mut self, response: FetchResponse) -> Vec<Record> {
         let mut records = Vec::new();
         let topic = &self.query.topic;
-        if let Err(error) = Error::check(response.error_code, None, || format!("topic {topic}")) {
+        if let Err(error) = Error::check(response.error_code, None, || Resource::Topic(topic.to_string())) {
             self.trouble = Some(error);
         }
         for data in response.responses.into_iter().flat_map(|topic| topic.partitions) {
@@ -388,10 +388,10 @@ impl Reader {
                 self.out_of_range.insert(partition);
                 continue;
             }
-            let what = || format!("partition {partition} of topic {topic}");
+            let what = || Resource::Partition(topic.to_string(), partition);
             let read = Error::check(data.error_code, None, what).and_then(|()| {
                 fetched::records(&data, position.next, position.end, self.query.committed, &mut records)
-                    .map_err(|error| Error::Malformed { what: what(), reason: error.to_string() })
+                    .map_err(|error| Error::Malformed { what: what().to_string(), reason: error.to_string() })
             });
             match read {
                 Ok(next) => {
@@ -442,7 +442,7 @@ impl Reader {
             let Some(leader) = position.leader else {
                 position.mark_failing();
                 self.trouble =
-                    Some(Error::leaderless(&format!("partition {partition} of topic {}", self.query.topic)));
+                    Some(Error::leaderless(Resource::Partition(self.query.topic.to_string(), *partition)));
                 continue;
             };
             let partition = records_from(*partition, position.next, MAX_PARTITION_BYTES);

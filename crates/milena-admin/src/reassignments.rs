@@ -11,7 +11,7 @@ use kafka_protocol::{
 };
 use serde::Serialize;
 
-use crate::{Cluster, Error, Result};
+use crate::{Cluster, Error, Resource, Result};
 
 /// Timeout of the ListPartitionReassignments request, in milliseconds.
 const TIMEOUT_MS: i32 = 10_000;
@@ -66,14 +66,15 @@ impl Cluster {
             .with_topics(topics.collect());
         let response = self.ask_controller(&request, i16::MAX).await?;
         Error::check(response.error_code, response.error_message.as_deref(), || {
-            "partition reassignments".to_owned()
+            Resource::Other("partition reassignments".to_owned())
         })?;
         let mut outcomes = Vec::new();
         for topic in response.responses {
             for result in topic.partitions {
                 let name = format!("{}-{}", topic.name.as_str(), result.partition_index);
-                let outcome =
-                    Error::check(result.error_code, result.error_message.as_deref(), || name.clone());
+                let outcome = Error::check(result.error_code, result.error_message.as_deref(), || {
+                    Resource::Other(name.clone())
+                });
                 outcomes.push((name, outcome));
             }
         }
@@ -89,7 +90,7 @@ impl Cluster {
             ListPartitionReassignmentsRequest::default().with_timeout_ms(TIMEOUT_MS).with_topics(None);
         let response = self.ask_controller(&request, i16::MAX).await?;
         let message = response.error_message.as_deref();
-        Error::check(response.error_code, message, || "partition reassignments".to_owned())?;
+        Error::check(response.error_code, message, || Resource::Other("partition reassignments".to_owned()))?;
         let ids = |ids: Vec<BrokerId>| ids.into_iter().map(|id| id.0).collect();
         let moves = response.topics.into_iter().flat_map(|topic| {
             let name = topic.name.to_string();

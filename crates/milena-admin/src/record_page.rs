@@ -2,7 +2,7 @@
 
 use kafka_protocol::messages::fetch_request::FetchPartition;
 
-use crate::{Cluster, Error, Header, Record, Result, reader::fetched};
+use crate::{Cluster, Error, Header, Record, Resource, Result, reader::fetched};
 
 /// Size after which a page takes no more records, in bytes.
 const PAGE_BYTES: i32 = 512 << 10;
@@ -31,7 +31,7 @@ impl Cluster {
         max_records: usize,
         max_bytes: usize,
     ) -> Result<RecordPage> {
-        let what = || format!("partition {partition} of topic {topic}");
+        let what = || Resource::Partition(topic.to_string(), partition);
         let data = self
             .retry(|| async {
                 let found = self
@@ -43,7 +43,7 @@ impl Cluster {
                 let leader = found
                     .ok_or_else(|| Error::Missing(what()))?
                     .leader
-                    .ok_or_else(|| Error::leaderless(&what()))?;
+                    .ok_or_else(|| Error::leaderless(what()))?;
                 let request = FetchPartition::default()
                     .with_partition(partition)
                     .with_fetch_offset(offset)
@@ -51,7 +51,7 @@ impl Cluster {
                 let response = self.fetch(leader, topic, vec![request], true).await?;
                 Error::check(response.error_code, None, what)?;
                 let data = response.responses.into_iter().flat_map(|topic| topic.partitions).next();
-                let data = data.ok_or_else(|| Error::leaderless(&what()))?;
+                let data = data.ok_or_else(|| Error::leaderless(what()))?;
                 Error::check(data.error_code, None, what).map(|()| data)
             })
             .await?;
@@ -65,7 +65,7 @@ impl Cluster {
             records.extend(fits.then(|| Record::new(partition, record)));
             fits
         });
-        let unreadable = |reason| Error::Malformed { what: what(), reason };
+        let unreadable = |reason| Error::Malformed { what: what().to_string(), reason };
         let next_offset = next_offset.map_err(|error| unreadable(error.to_string()))?;
         if records.is_empty() && bytes > max_bytes {
             return Err(unreadable(format!("the record at offset {next_offset} exceeds {max_bytes} bytes")));

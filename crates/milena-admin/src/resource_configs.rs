@@ -18,11 +18,11 @@ use kafka_protocol::{
 };
 use serde::{Serialize, de::DeserializeOwned};
 
-use crate::{Cluster, Error, Result};
+use crate::{Cluster, Error, Resource, Result};
 
 /// A resource that has configs.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Resource {
+pub enum ConfigResource {
     /// The topic with this name.
     Topic(String),
     /// The broker with this id.
@@ -35,34 +35,28 @@ pub enum Resource {
     Group(String),
 }
 
-impl Resource {
+impl ConfigResource {
     pub(crate) fn kind(&self) -> i8 {
         match self {
-            Resource::Topic(_) => 2,
-            Resource::Broker(_) | Resource::Brokers => 4,
-            Resource::LogLevels(_) => 8,
-            Resource::Group(_) => 32,
+            ConfigResource::Topic(_) => 2,
+            ConfigResource::Broker(_) | ConfigResource::Brokers => 4,
+            ConfigResource::LogLevels(_) => 8,
+            ConfigResource::Group(_) => 32,
         }
     }
 
     pub(crate) fn name(&self) -> StrBytes {
         StrBytes::from_string(match self {
-            Resource::Topic(name) | Resource::Group(name) => name.clone(),
-            Resource::Broker(id) | Resource::LogLevels(id) => id.to_string(),
-            Resource::Brokers => String::new(),
+            ConfigResource::Topic(name) | ConfigResource::Group(name) => name.clone(),
+            ConfigResource::Broker(id) | ConfigResource::LogLevels(id) => id.to_string(),
+            ConfigResource::Brokers => String::new(),
         })
     }
 }
 
-impl std::fmt::Display for Resource {
+impl std::fmt::Display for ConfigResource {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Resource::Topic(name) => write!(f, "topic {name}"),
-            Resource::Broker(id) => write!(f, "broker {id}"),
-            Resource::LogLevels(id) => write!(f, "log levels of broker {id}"),
-            Resource::Brokers => f.write_str("all brokers"),
-            Resource::Group(name) => write!(f, "group {name}"),
-        }
+        crate::Resource::from(self).fmt(f)
     }
 }
 
@@ -152,19 +146,22 @@ impl Cluster {
     /// Fails if a resource does not exist, or the user may not describe its configs.
     pub async fn settings(
         &self,
-        resources: &[Resource],
+        resources: &[ConfigResource],
         names: Option<&[&str]>,
-    ) -> Result<BTreeMap<Resource, Vec<Setting>>> {
-        let mut shares: BTreeMap<Option<i32>, Vec<&Resource>> = BTreeMap::new();
+    ) -> Result<BTreeMap<ConfigResource, Vec<Setting>>> {
+        let mut shares: BTreeMap<Option<i32>, Vec<&ConfigResource>> = BTreeMap::new();
         for resource in resources {
-            let broker =
-                if let Resource::Broker(id) | Resource::LogLevels(id) = resource { Some(*id) } else { None };
+            let broker = if let ConfigResource::Broker(id) | ConfigResource::LogLevels(id) = resource {
+                Some(*id)
+            } else {
+                None
+            };
             shares.entry(broker).or_default().push(resource);
         }
         let keys =
             names.map(|names| names.iter().map(|name| StrBytes::from_string((*name).to_owned())).collect());
-        let query = async |broker: Option<i32>, share: &[&Resource]| {
-            let wanted = |resource: &&Resource| {
+        let query = async |broker: Option<i32>, share: &[&ConfigResource]| {
+            let wanted = |resource: &&ConfigResource| {
                 DescribeConfigsResource::default()
                     .with_resource_type(resource.kind())
                     .with_resource_name(resource.name())
@@ -190,10 +187,10 @@ impl Cluster {
         }
         let mut found = BTreeMap::new();
         for resource in resources {
-            let missing = || Error::Missing(resource.to_string());
+            let missing = || Error::Missing(resource.into());
             let result = reported.remove(&(resource.kind(), resource.name())).ok_or_else(missing)?;
             let checked =
-                Error::check(result.error_code, result.error_message.as_deref(), || resource.to_string());
+                Error::check(result.error_code, result.error_message.as_deref(), || Resource::from(resource));
             match checked {
                 Err(error) if error.is_unknown_topic() => return Err(missing()),
                 checked => checked?,
@@ -209,10 +206,10 @@ impl Cluster {
     ///
     /// # Errors
     /// Fails if the resource does not exist, or the user may not describe its configs.
-    pub async fn settings_with_defaults(&self, of: &Resource) -> Result<Vec<Setting>> {
+    pub async fn settings_with_defaults(&self, of: &ConfigResource) -> Result<Vec<Setting>> {
         let mut settings =
             self.settings(std::slice::from_ref(of), None).await?.remove(of).unwrap_or_default();
-        if matches!(of, Resource::Topic(_)) {
+        if matches!(of, ConfigResource::Topic(_)) {
             defaults::add_defaults(&mut settings, self).await;
         }
         Ok(settings)
@@ -224,10 +221,10 @@ impl Cluster {
     pub(crate) async fn json_lists<T: DeserializeOwned>(
         &self,
         broker: impl Into<Option<i32>>,
-        resources: Vec<Resource>,
+        resources: Vec<ConfigResource>,
         setting: &'static str,
     ) -> Result<BTreeMap<String, Vec<T>>> {
-        let wanted = |resource: Resource| {
+        let wanted = |resource: ConfigResource| {
             DescribeConfigsResource::default()
                 .with_resource_type(resource.kind())
                 .with_resource_name(resource.name())
@@ -240,11 +237,11 @@ impl Cluster {
             .with_include_synonyms(true);
         let mut lists = BTreeMap::new();
         let (connection, requested) = match broker.into() {
-            Some(broker) => (self.broker(broker).await?, Resource::Broker(broker)),
-            None => (self.any_broker().await?, Resource::Brokers),
+            Some(broker) => (self.broker(broker).await?, ConfigResource::Broker(broker)),
+            None => (self.any_broker().await?, ConfigResource::Brokers),
         };
         for result in connection.ask(&request, i16::MAX).await?.results {
-            Error::check(result.error_code, result.error_message.as_deref(), || requested.to_string())?;
+            Error::check(result.error_code, result.error_message.as_deref(), || Resource::from(&requested))?;
             let config = result.configs.into_iter().find(|config| config.name.as_str() == setting);
             let Some(json) = config.and_then(|config| config.value) else { continue };
             let list = serde_json::from_str(&json)
@@ -260,7 +257,7 @@ impl Cluster {
     /// Fails if the cluster rejects a key or value, in which case nothing changes.
     pub async fn change_settings(
         &self,
-        resource: &Resource,
+        resource: &ConfigResource,
         changes: &BTreeMap<String, Option<String>>,
     ) -> Result<()> {
         self.alter_configs(resource, changes, false).await
@@ -271,12 +268,12 @@ impl Cluster {
     /// # Errors
     /// Fails if the user lacks it, or if the cluster is unreachable.
     pub async fn check_may_alter_configs(&self) -> Result<()> {
-        self.alter_configs(&Resource::Brokers, &BTreeMap::new(), true).await
+        self.alter_configs(&ConfigResource::Brokers, &BTreeMap::new(), true).await
     }
 
     async fn alter_configs(
         &self,
-        resource: &Resource,
+        resource: &ConfigResource,
         changes: &BTreeMap<String, Option<String>>,
         validate_only: bool,
     ) -> Result<()> {
@@ -295,11 +292,13 @@ impl Cluster {
             .with_validate_only(validate_only);
         self.retry(async || {
             let response = match resource {
-                Resource::Broker(id) | Resource::LogLevels(id) => self.ask(*id, &request, i16::MAX).await?,
+                ConfigResource::Broker(id) | ConfigResource::LogLevels(id) => {
+                    self.ask(*id, &request, i16::MAX).await?
+                }
                 _ => self.ask_controller(&request, i16::MAX).await?,
             };
             for reply in response.responses {
-                Error::check(reply.error_code, reply.error_message.as_deref(), || resource.to_string())?;
+                Error::check(reply.error_code, reply.error_message.as_deref(), || Resource::from(resource))?;
             }
             Ok(())
         })

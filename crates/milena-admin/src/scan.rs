@@ -12,7 +12,7 @@ use kafka_protocol::{
 };
 use milena_protocol::client::{fetch_request, records_from};
 
-use crate::{Cluster, Error, OffsetSpec, Record, Result, Topic, reader::fetched};
+use crate::{Cluster, Error, OffsetSpec, Record, Resource, Result, Topic, reader::fetched};
 
 /// The last Fetch version that identifies topics by name instead of id.
 const SCAN_FETCH_VERSION: i16 = 12;
@@ -104,7 +104,10 @@ impl Cluster {
                 let partition = topic.partitions.iter().find(|known| known.partition == span.partition);
                 let leader = partition.and_then(|partition| partition.leader);
                 let leader = leader.ok_or_else(|| {
-                    Error::Missing(format!("leader of partition {} of topic {}", span.partition, topic.name))
+                    Error::Missing(Resource::Other(format!(
+                        "leader of partition {} of topic {}",
+                        span.partition, topic.name
+                    )))
                 })?;
                 let is_single = left.len() == 1 && span.from.saturating_add(1) == span.to;
                 let max_bytes = if is_single { PEEK_BYTES } else { partition_bytes };
@@ -172,13 +175,13 @@ fn take(
     left: &mut [Span],
     see: &mut impl FnMut(&mut Span, Vec<Record>),
 ) -> Result<bool> {
-    Error::check(response.error_code, None, || format!("topic {topic}"))?;
+    Error::check(response.error_code, None, || Resource::Topic(topic.to_string()))?;
     let mut moved = false;
     for data in response.responses.into_iter().flat_map(|topic| topic.partitions) {
         let Some(span) = left.iter_mut().find(|span| span.partition == data.partition_index) else {
             continue;
         };
-        let what = || format!("partition {} of topic {topic}", span.partition);
+        let what = || Resource::Partition(topic.to_string(), span.partition);
         if data.error_code == ResponseError::OffsetOutOfRange.code() {
             // If the requested offset was deleted in the meantime, continue at the log start offset.
             // Otherwise it is past the end of the log, so nothing is left to read.
@@ -189,7 +192,7 @@ fn take(
         Error::check(data.error_code, None, what)?;
         let mut records = Vec::new();
         let next = fetched::records(&data, span.from, Some(span.to), committed, &mut records)
-            .map_err(|error| Error::Malformed { what: what(), reason: error.to_string() })?;
+            .map_err(|error| Error::Malformed { what: what().to_string(), reason: error.to_string() })?;
         moved |= next > span.from;
         span.from = next;
         see(span, records);

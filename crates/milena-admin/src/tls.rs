@@ -8,7 +8,7 @@ use milena_certificates::{
 use rustls::{ClientConfig, RootCertStore, pki_types::ServerName};
 use tokio_rustls::TlsConnector;
 
-use crate::{Endpoint, Error, Result, Stream, config::Tls};
+use crate::{ConnectionFailure, Endpoint, Error, Result, Stream, config::Tls};
 
 /// Wraps client connections in TLS.
 #[derive(Clone)]
@@ -42,9 +42,14 @@ impl TlsClient {
     }
 
     /// Performs the TLS handshake on `stream`.
-    pub async fn encrypt(&self, stream: Box<dyn Stream>, endpoint: &Endpoint) -> io::Result<Box<dyn Stream>> {
-        let name = ServerName::try_from(endpoint.host.clone()).map_err(io::Error::other)?;
-        Ok(Box::new(self.0.connect(name, stream).await?))
+    pub async fn encrypt(
+        &self,
+        stream: Box<dyn Stream>,
+        endpoint: &Endpoint,
+    ) -> std::result::Result<Box<dyn Stream>, ConnectionFailure> {
+        let name = ServerName::try_from(endpoint.host.clone()).map_err(io::Error::other);
+        let encrypted = async { self.0.connect(name?, stream).await }.await;
+        Ok(Box::new(encrypted.map_err(|error| ConnectionFailure::of_handshake(&error))?))
     }
 }
 

@@ -14,7 +14,7 @@ pub use changes::NewTopic;
 pub use deleted::DeletedTopic;
 pub use records::{DeleteBefore, PartitionDeletion, RecordDeletion};
 
-use crate::{Cluster, Error, Result, cluster::Topics};
+use crate::{Cluster, Error, Resource, Result, cluster::Topics};
 
 /// A topic's metadata.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -70,7 +70,7 @@ impl Topic {
     pub(crate) fn with_only(mut self, partitions: &[i32]) -> Result<Topic> {
         for partition in partitions {
             if !self.partitions.iter().any(|known| known.partition == *partition) {
-                return Err(Error::Missing(format!("partition {partition} in topic {}", self.name)));
+                return Err(Error::Missing(Resource::UnknownPartition(self.name.to_string(), *partition)));
             }
         }
         self.partitions.retain(|it| partitions.is_empty() || partitions.contains(&it.partition));
@@ -132,14 +132,14 @@ impl Cluster {
                     .topics
                     .iter()
                     .position(|topic| topic.name.as_ref().is_some_and(|found| found.as_str() == *name));
-                let missing = || Error::Missing(format!("topic {name}"));
+                let missing = || Error::Missing(Resource::Topic(name.to_string()));
                 let topic = response.topics.swap_remove(place.ok_or_else(missing)?);
                 match topic.error_code {
                     // Return the topic even if some of its partitions have no leader.
                     code if code == ResponseError::LeaderNotAvailable.code()
                         && !topic.partitions.is_empty() => {}
                     code if code == ResponseError::UnknownTopicOrPartition.code() => return Err(missing()),
-                    code => Error::check(code, None, || format!("topic {name}"))?,
+                    code => Error::check(code, None, || Resource::Topic(name.to_string()))?,
                 }
                 Ok(Topic::new(topic))
             };
@@ -172,7 +172,7 @@ impl Cluster {
     /// # Errors
     /// Fails if the topic does not exist, or the user may not describe it.
     pub async fn topic(&self, name: &str) -> Result<Topic> {
-        let missing = || Error::Missing(format!("topic {name}"));
+        let missing = || Error::Missing(Resource::Topic(name.to_string()));
         self.topics_named(&[name]).await?.pop().ok_or_else(missing)
     }
 }

@@ -6,7 +6,7 @@ use std::{cmp::Reverse, collections::BTreeMap};
 use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 
-use crate::{Cluster, Resource, Result};
+use crate::{Cluster, ConfigResource, Result};
 
 /// The read-only broker config that lists the traffic counters.
 const TRAFFIC_CONFIG: &str = "milena.traffic";
@@ -137,7 +137,7 @@ impl Cluster {
     /// Fails if a broker does not respond, or the user may not describe broker configs.
     pub async fn traffic(&self) -> Result<Option<TrafficCounts>> {
         let brokers: Vec<i32> = self.brokers().await?.iter().map(|broker| broker.id).collect();
-        let query = |id: &i32| self.json_lists(*id, vec![Resource::Broker(*id)], TRAFFIC_CONFIG);
+        let query = |id: &i32| self.json_lists(*id, vec![ConfigResource::Broker(*id)], TRAFFIC_CONFIG);
         let mut counts = BTreeMap::new();
         for (id, response) in brokers.iter().zip(join_all(brokers.iter().map(query)).await) {
             let lists: BTreeMap<String, Vec<TrafficRow>> = response?;

@@ -16,7 +16,7 @@ use kafka_protocol::{
 };
 use serde::Serialize;
 
-use crate::{Cluster, Error, Result};
+use crate::{Cluster, Error, Resource, Result};
 
 /// The states of unfinished transactions, which block `read_committed` consumers.
 const OPEN_TRANSACTION_STATES: [&str; 3] = ["Ongoing", "PrepareCommit", "PrepareAbort"];
@@ -52,7 +52,9 @@ impl Cluster {
         let mut shares = Vec::new();
         for (broker, response) in self.ask_all(&ListTransactionsRequest::default(), i16::MAX).await? {
             let response = response?;
-            Error::check(response.error_code, None, || format!("transactions of broker {broker}"))?;
+            Error::check(response.error_code, None, || {
+                Resource::Other(format!("transactions of broker {broker}"))
+            })?;
             let mut listed = response.transaction_states;
             listed.retain(|listed| OPEN_TRANSACTION_STATES.contains(&listed.transaction_state.as_str()));
             if !listed.is_empty() {
@@ -81,7 +83,7 @@ impl Cluster {
     /// # Errors
     /// Fails if the user may not write with the transactional ID.
     pub async fn terminate_transaction(&self, id: &str) -> Result<()> {
-        let what = || format!("transactional ID {id}");
+        let what = || Resource::TransactionalId(id.to_string());
         let find = FindCoordinatorRequest::default().with_key(id.to_owned().into()).with_key_type(1);
         // No transaction uses this timeout, so it only has to be valid.
         let init = InitProducerIdRequest::default()
@@ -104,14 +106,16 @@ impl Cluster {
     }
 
     async fn try_abort(&self, topic: &str, index: i32, offset: i64) -> Result<()> {
-        let (what, name) = (format!("partition {topic}-{index}"), TopicName(topic.to_owned().into()));
+        let (what, name) =
+            (Resource::Other(format!("partition {topic}-{index}")), TopicName(topic.to_owned().into()));
         let partition = self.topic(topic).await?.partitions.into_iter().find(|it| it.partition == index);
         let leader = partition.ok_or_else(|| Error::Missing(what.clone()))?.leader;
-        let leader = leader.ok_or_else(|| Error::leaderless(&what))?;
+        let leader = leader.ok_or_else(|| Error::leaderless(what.clone()))?;
         let producers = self.producers_at(leader, &name, index).await?;
         let open = producers.iter().find(|it| offset >= 0 && it.current_txn_start_offset == offset);
-        let open =
-            open.ok_or_else(|| Error::Missing(format!("open transaction at offset {offset} of {what}")))?;
+        let open = open.ok_or_else(|| {
+            Error::Missing(Resource::Other(format!("open transaction at offset {offset} of {what}")))
+        })?;
         let marker = WritableTxnMarker::default()
             .with_producer_id(open.producer_id)
             .with_producer_epoch(open.producer_epoch.try_into().unwrap_or(-1))
@@ -134,7 +138,9 @@ impl Cluster {
         let response =
             self.ask(leader, &DescribeProducersRequest::default().with_topics(topics), i16::MAX).await?;
         let found = response.topics.into_iter().flat_map(|it| it.partitions).next().unwrap_or_default();
-        Error::check(found.error_code, found.error_message.as_deref(), || format!("topic {}", topic.0))?;
+        Error::check(found.error_code, found.error_message.as_deref(), || {
+            Resource::Topic(topic.0.to_string())
+        })?;
         Ok(found.active_producers)
     }
 

@@ -12,7 +12,7 @@ use kafka_protocol::{
 };
 use serde::Serialize;
 
-use crate::{Cluster, Error, Result, sasl};
+use crate::{Cluster, Error, Resource, Result, sasl};
 
 /// The iteration count for new credentials. It is twice the default of Kafka's `kafka-configs` tool.
 const SCRAM_ITERATIONS: NonZeroU32 = NonZeroU32::new(8192).unwrap();
@@ -90,7 +90,8 @@ impl Cluster {
             .retry(async || {
                 let response = self.ask_controller(&request, i16::MAX).await?;
                 let message = response.error_message.as_deref();
-                Error::check(response.error_code, message, || "users".to_owned()).map(|()| response)
+                Error::check(response.error_code, message, || Resource::Other("users".to_owned()))
+                    .map(|()| response)
             })
             .await?;
         let mut users = Vec::new();
@@ -149,7 +150,7 @@ impl Cluster {
     /// Fails if the user does not exist, or the cluster rejects the request.
     pub async fn delete_user(&self, name: &str) -> Result<()> {
         let users = self.users().await?;
-        let missing = || Error::Missing(format!("user {name}"));
+        let missing = || Error::Missing(Resource::User(name.to_string()));
         let user = users.iter().find(|user| user.name == name).ok_or_else(missing)?;
         for credential in &user.credentials {
             self.delete_credential(name, credential.mechanism.parse()?).await?;
@@ -178,9 +179,12 @@ impl Cluster {
         self.retry(async || {
             for result in self.ask_controller(request, i16::MAX).await?.results {
                 if result.error_code == ResponseError::ResourceNotFound.code() {
-                    return Err(Error::Missing(format!("{} credential for user {name}", mechanism.name())));
+                    return Err(Error::Missing(Resource::Other(format!(
+                        "{} credential for user {name}",
+                        mechanism.name()
+                    ))));
                 }
-                let what = || format!("user {name}");
+                let what = || Resource::User(name.to_string());
                 Error::check(result.error_code, result.error_message.as_deref(), what)?;
             }
             Ok(())

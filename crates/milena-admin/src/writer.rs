@@ -22,7 +22,7 @@ use milena_records::{BatchBuilder, Codec, HEADER_LEN, increment_sequence};
 use serde::Serialize;
 use tokio::time::sleep_until;
 
-use crate::{Cluster, Error, Header, KafkaError, Result, cluster::Backoff};
+use crate::{Cluster, Error, Header, KafkaError, Resource, Result, cluster::Backoff};
 use batch::{Batch, max_record_bytes};
 
 /// The last Produce version that identifies topics by name instead of id.
@@ -165,7 +165,8 @@ impl Writer {
                 .with_transaction_timeout_ms(PRODUCE_TIMEOUT_MS);
             let response = cluster.retry(async || {
                 let response = cluster.ask_any(&request, i16::MAX).await?;
-                Error::check(response.error_code, None, || format!("topic {topic}")).map(|()| response)
+                Error::check(response.error_code, None, || Resource::Topic(topic.to_string()))
+                    .map(|()| response)
             });
             // If the user may not get a producer id, continue without one. Records are still written, but are
             // not resent after a lost response.
@@ -398,7 +399,7 @@ impl Writer {
             .with_topic_data(vec![topic]);
         let receiver = match leader {
             Some(leader) => self.cluster.ask(leader, &request, PRODUCE_VERSION).await,
-            None => Err(Error::leaderless(&format!("topic {}", self.topic))),
+            None => Err(Error::leaderless(Resource::Topic(self.topic.to_string()))),
         };
         let response = match receiver {
             Ok(response) => response,
@@ -409,12 +410,12 @@ impl Writer {
         let responses = response.responses.iter().flat_map(|topic| &topic.partition_responses);
         let responses: BTreeMap<i32, _> = responses.map(|reply| (reply.index, reply)).collect();
         let outcome = |batch: Batch<'a>| {
-            let what = format!("partition {} of topic {}", batch.partition, self.topic);
+            let what = || Resource::Partition(self.topic.to_string(), batch.partition);
             let outcome = match responses.get(&batch.partition) {
-                None => Err(Error::Missing(format!("response for {what}"))),
+                None => Err(Error::Missing(Resource::Other(format!("response for {}", what())))),
                 Some(reply) => match KafkaError::new(reply.error_code, reply.error_message.as_deref()) {
                     Some(error) if !error.is(ResponseError::DuplicateSequenceNumber) => {
-                        Err(Error::Refused { what, error })
+                        Err(Error::Refused { resource: what(), error })
                     }
                     _ => Ok(Delivery {
                         partition: batch.partition,
@@ -442,12 +443,12 @@ impl Writer {
         let place = match (record.partition, &record.key) {
             (Some(partition), _) if self.leaders.contains_key(&partition) => return Ok(partition),
             (Some(partition), _) => {
-                return Err(Error::Missing(format!("partition {partition} in topic {}", self.topic)));
+                return Err(Error::Missing(Resource::UnknownPartition(self.topic.to_string(), partition)));
             }
             (None, Some(key)) => partitioner::partition_for_key(key, count),
             (None, None) => self.turn.checked_rem(count).unwrap_or_default(),
         };
-        let missing = || Error::Missing(format!("partition in topic {}", self.topic));
+        let missing = || Error::Missing(Resource::Other(format!("partition in topic {}", self.topic)));
         self.leaders.keys().nth(place).copied().ok_or_else(missing)
     }
 

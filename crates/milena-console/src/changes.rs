@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use hyper::StatusCode;
 use milena_admin::{
-    Change, Destination, ForcedReset, Header, NewRecord, NewTopic, OffsetSpec, Options, Resource, Writer,
-    parse_limit,
+    Change, ConfigResource, Destination, ForcedReset, Header, NewRecord, NewTopic, OffsetSpec, Options,
+    Writer, parse_limit,
     schemas::{Encoder, Part, SchemaChoice},
     units::{ambiguous_unit_warning, plain_value},
 };
@@ -193,7 +193,7 @@ async fn change_setting(session: &Session, request: ChangeSetting) -> ApiResult 
         .transpose()
         .map_err(ApiError::bad_request)?;
     let changes = BTreeMap::from([(request.name, value)]);
-    let (cluster, topic) = (session.cluster().await?, Resource::Topic(request.topic));
+    let (cluster, topic) = (session.cluster().await?, ConfigResource::Topic(request.topic));
     if request.preview {
         let warnings = cluster.durability_warnings(&topic, &changes).await?;
         let cluster = cluster.clone();

@@ -1,7 +1,7 @@
 //! Routes that delete a topic, its records or a group.
 
 use hyper::StatusCode;
-use milena_admin::{DeleteBefore, RecordDeletion};
+use milena_admin::{DeleteBefore, RecordDeletion, Resource};
 use serde::Deserialize;
 use serde_json::json;
 
@@ -85,7 +85,7 @@ pub async fn empty_topic(session: &Session, request: EmptyTopic) -> ApiResult {
         Some(error) => {
             let mut error = ApiError::from(error);
             error.text = format!("{emptied} of {all} partitions are confirmed as emptied: {}", error.text);
-            error.denied = error.denied.map(|(kind, _)| (kind, format!("topic {}", request.topic)));
+            error.denied = error.denied.map(|(kind, _)| (kind, Resource::Topic(request.topic.clone())));
             Err(error)
         }
     }

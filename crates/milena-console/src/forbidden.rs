@@ -1,7 +1,10 @@
 //! Names the permission that a denied request lacks. Kafka's error codes name only the type of resource.
 
 use hyper::Method;
-use milena_admin::ResourceKind::{self, Cluster, Group, Topic};
+use milena_admin::{
+    Resource,
+    ResourceKind::{self, Cluster, Group, Topic, TransactionalId},
+};
 
 use crate::response::ApiError;
 
@@ -10,17 +13,16 @@ pub fn explain(error: ApiError, method: &Method, route: &str) -> ApiError {
     let Some((kind, requested)) = error.denied else { return error };
     let operation =
         if method == Method::POST { required_to_change(route, kind) } else { required_to_view(route, kind) };
-    let resource = match kind {
-        Cluster => "the cluster".to_owned(),
-        Topic => resource_name("topic", &requested),
-        Group => resource_name("group", &requested),
-        _ => resource_name("transactional ID", &requested),
+    let resource = match (kind, &requested) {
+        (Cluster, _) => "the cluster".to_owned(),
+        (Topic, Resource::Topic(_))
+        | (Group, Resource::Group(_))
+        | (TransactionalId, Resource::TransactionalId(_)) => requested.to_string(),
+        (Topic, _) => format!("the topic of {requested}"),
+        (Group, _) => format!("the group of {requested}"),
+        _ => format!("the transactional ID of {requested}"),
     };
     ApiError::new(error.status, format!("You need the {operation} permission on {resource}."))
-}
-
-fn resource_name(kind: &str, requested: &str) -> String {
-    if requested.starts_with(kind) { requested.to_owned() } else { format!("the {kind} of {requested}") }
 }
 
 fn required_to_view(route: &str, kind: ResourceKind) -> &'static str {

@@ -2,7 +2,7 @@
 //! permission, so that the brokers decide whether the user has it.
 
 use hyper::StatusCode;
-use milena_admin::{AclFilter, Resource};
+use milena_admin::{AclFilter, ConfigResource};
 use serde::Deserialize;
 use serde_json::json;
 
@@ -44,7 +44,7 @@ pub async fn permissions(host: &dyn Host, session: &Session, call: &ApiRequest) 
 
 /// Lists connectors. Requires DescribeConfigs on the cluster.
 pub async fn connectors(host: &dyn Host, session: &Session) -> ApiResult {
-    session.cluster().await?.settings(&[Resource::Brokers], None).await?;
+    session.cluster().await?.settings(&[ConfigResource::Brokers], None).await?;
     let connectors = operations(host)?.connectors().await.map_err(bad_gateway)?;
     response::json(&json!({ "connectors": connectors }))
 }
@@ -60,7 +60,7 @@ pub async fn restart_connector(host: &dyn Host, session: &Session, call: &ApiReq
 /// Lists restore points. Requires DescribeConfigs on the cluster.
 pub async fn restore_points(host: &dyn Host, session: &Session, call: &ApiRequest) -> ApiResult {
     let (skip, count) = call.window()?;
-    session.cluster().await?.settings(&[Resource::Brokers], None).await?;
+    session.cluster().await?.settings(&[ConfigResource::Brokers], None).await?;
     response::json(&operations(host)?.restore_points(skip, count).await.map_err(bad_gateway)?)
 }
 

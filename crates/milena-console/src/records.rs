@@ -11,7 +11,7 @@ use hyper::{
     header::{CONTENT_DISPOSITION, HeaderValue},
 };
 use milena_admin::{
-    Cluster, Error, OffsetSpec, Record, Result, Span, Topic,
+    Cluster, Error, OffsetSpec, Record, Resource, Result, Span, Topic,
     schemas::{DecodedRecord, Decoder, Part},
 };
 use serde::Serialize;
@@ -204,7 +204,7 @@ pub async fn record_at(
 async fn read(cluster: &Cluster, topic: &str, partition: i32, offset: i64) -> Result<Option<Record>> {
     let topic = cluster.topic(topic).await?;
     if !topic.partitions.iter().any(|known| known.partition == partition) {
-        return Err(Error::Missing(format!("partition {partition} in topic {}", topic.name)));
+        return Err(Error::Missing(Resource::UnknownPartition(topic.name.to_string(), partition)));
     }
     let mut found = None;
     let span = Span { partition, from: offset, to: offset.saturating_add(1) };

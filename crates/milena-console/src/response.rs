@@ -6,7 +6,7 @@ use hyper::{
     Response, StatusCode,
     header::{CACHE_CONTROL, CONTENT_TYPE, HeaderName, HeaderValue},
 };
-use milena_admin::{Error, KafkaError, ResourceKind};
+use milena_admin::{Error, KafkaError, Resource, ResourceKind};
 use serde::Serialize;
 
 /// Result of a route handler.
@@ -33,8 +33,8 @@ pub struct ApiError {
     pub status: StatusCode,
     /// Message shown to the user.
     pub text: String,
-    /// The type of resource on which the brokers denied an operation, and the requested action.
-    pub denied: Option<(ResourceKind, String)>,
+    /// The type of resource on which the brokers denied an operation, and the resource in the request.
+    pub denied: Option<(ResourceKind, Resource)>,
 }
 
 impl ApiError {
@@ -59,9 +59,9 @@ impl From<Error> for ApiError {
             _ => None,
         };
         let status = match &error {
-            Error::Login { .. } => StatusCode::UNAUTHORIZED,
-            Error::Refused { what, .. } if denied.is_some() => {
-                let denied = denied.map(|kind| (kind, what.clone()));
+            Error::Authentication { .. } => StatusCode::UNAUTHORIZED,
+            Error::Refused { resource, .. } if denied.is_some() => {
+                let denied = denied.map(|kind| (kind, resource.clone()));
                 return ApiError { status: StatusCode::FORBIDDEN, text: error.to_string(), denied };
             }
             Error::Refused { .. } | Error::Setting(_) => StatusCode::BAD_REQUEST,

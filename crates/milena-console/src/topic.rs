@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use milena_admin::{OffsetSpec, Resource, Setting, Source, Topic, units::meaning};
+use milena_admin::{ConfigResource, OffsetSpec, Setting, Source, Topic, units::meaning};
 use serde::Serialize;
 use serde_json::json;
 
@@ -90,7 +90,7 @@ struct SettingRow {
 /// Handles `/api/settings`: a topic's configs, with topic-level overrides first and other non-default values
 /// next.
 pub async fn settings(session: &Session, call: &ApiRequest) -> ApiResult {
-    let topic = Resource::Topic(call.need("topic")?.to_owned());
+    let topic = ConfigResource::Topic(call.need("topic")?.to_owned());
     let mut settings = session.cluster().await?.settings_with_defaults(&topic).await?;
     settings.sort_by_key(|setting| (setting.source != Source::Topic, !setting.is_changed()));
     let row = |setting: Setting| {

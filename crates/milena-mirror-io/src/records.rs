@@ -95,9 +95,11 @@ fn topic_name(name: &str) -> TopicName {
 
 /// Converts a failed request to the source into a partition fault.
 fn fault_of(error: &milena_admin::Error) -> Fault {
-    use milena_admin::Error::{Login, Refused, Setting, Unsupported};
+    use milena_admin::Error::{Authentication, Refused, Setting, Unsupported};
     match error {
-        Login { .. } | Refused { .. } | Setting(_) | Unsupported { .. } => Fault::Refused(error.to_string()),
+        Authentication { .. } | Refused { .. } | Setting(_) | Unsupported { .. } => {
+            Fault::Refused(error.to_string())
+        }
         _ => Fault::Unreachable(error.to_string()),
     }
 }

@@ -120,7 +120,7 @@ impl Comparer {
 
 fn source_error_report(error: &Error) -> MirrorFindings {
     let reason = match error {
-        Error::Unreachable { .. } | Error::Lost { .. } => Reason::SourceUnreachable.as_str(),
+        Error::Connect { .. } | Error::Lost { .. } => Reason::SourceUnreachable.as_str(),
         _ => Reason::SourceRefuses.as_str(),
     };
     MirrorFindings {

@@ -51,7 +51,7 @@ impl RestError {
 impl From<Error> for RestError {
     fn from(error: Error) -> RestError {
         let status = match &error {
-            Error::Login { .. } => StatusCode::UNAUTHORIZED,
+            Error::Authentication { .. } => StatusCode::UNAUTHORIZED,
             Error::Registry { status: 401 | 403, .. } => StatusCode::FORBIDDEN,
             Error::Missing(_) => StatusCode::NOT_FOUND,
             Error::Registry { status: ..500, .. } | Error::Setting(_) => StatusCode::BAD_REQUEST,

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use hyper::StatusCode;
 use jiff::Timestamp;
 use milena_admin::{
-    Cluster, Error, OffsetSpec, Record,
+    Cluster, Error, OffsetSpec, Record, Resource,
     schemas::{DecodedRecord, Decoder, Part, SchemaId},
 };
 use milena_schemas::Dialect;
@@ -151,7 +151,7 @@ async fn look_up_offset(
     partition: i32,
     spec: OffsetSpec,
 ) -> Result<i64, RestError> {
-    let what = format!("partition {partition} of topic {topic}");
+    let what = Resource::Partition(topic.to_owned(), partition);
     let mut topic = cluster.topic(topic).await?;
     topic.partitions.retain(|known| known.partition == partition);
     if topic.partitions.is_empty() {

@@ -80,8 +80,8 @@ pub async fn connect_with(args: &Connect, properties: Properties) -> Result<Clus
         let mut here = properties.clone();
         here.set("bootstrap.servers", pod_address().unwrap_or_else(|| LOCAL_BROKER.to_owned()));
         match Cluster::connect(Config::from_properties(&here)?).await {
-            Err(Error::Unreachable { .. }) if kubernetes::is_configured() => {}
-            Err(error @ Error::Unreachable { .. }) => {
+            Err(Error::Connect { .. }) if kubernetes::is_configured() => {}
+            Err(error @ Error::Connect { .. }) => {
                 return Err(CommandError::new_with_advice(error, NO_BROKER_ADVICE));
             }
             other => return Ok(other?),
@@ -94,7 +94,7 @@ pub async fn connect_with(args: &Connect, properties: Properties) -> Result<Clus
     }
     match Cluster::connect(config).await {
         // A port-forward to a stopped container closes just like a port that expects TLS.
-        Err(error @ Error::Unreachable { .. }) => match kubernetes::pod_problems(args).await.as_slice() {
+        Err(error @ Error::Connect { .. }) => match kubernetes::pod_problems(args).await.as_slice() {
             [] => Err(error.into()),
             problems => Err(CommandError::new_with_advice(error, problems.join("\n"))),
         },

@@ -144,7 +144,7 @@ async fn connect_with(flags: &Flags, mut properties: Properties) -> CliResult<Cl
     let begun = Instant::now();
     loop {
         match Cluster::connect(config.clone()).await {
-            Err(Error::Unreachable { .. } | Error::Lost { .. }) if begun.elapsed() < config.patience => {
+            Err(Error::Connect { .. } | Error::Lost { .. }) if begun.elapsed() < config.patience => {
                 sleep(RETRY_PAUSE).await
             }
             connected => return Ok(connected?),

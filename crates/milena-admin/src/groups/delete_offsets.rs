@@ -6,7 +6,7 @@ use kafka_protocol::messages::{
     offset_delete_request::{OffsetDeleteRequestPartition, OffsetDeleteRequestTopic},
 };
 
-use crate::{Cluster, Error, Result};
+use crate::{Cluster, Error, Resource, Result};
 
 impl Cluster {
     /// Deletes a group's offsets in `partitions` of `topic`.
@@ -33,9 +33,10 @@ impl Cluster {
             .with_topics(vec![entry]);
         self.retry(async || {
             let response = self.ask(self.find_coordinator(group).await?, &request, i16::MAX).await?;
-            Error::check(response.error_code, None, || format!("group {group}"))?;
+            Error::check(response.error_code, None, || Resource::Group(group.to_string()))?;
             let mut results = response.topics.iter().flat_map(|it| &it.partitions);
-            results.try_for_each(|it| Error::check(it.error_code, None, || format!("topic {topic}")))
+            results
+                .try_for_each(|it| Error::check(it.error_code, None, || Resource::Topic(topic.to_string())))
         })
         .await
     }
@@ -47,10 +48,10 @@ impl Cluster {
             .with_group_id(GroupId(group.to_owned().into()))
             .with_topics(vec![entry]);
         let response = self.ask(self.find_coordinator(group).await?, &request, i16::MAX).await?;
-        Error::check(response.error_code, None, || format!("group {group}"))?;
+        Error::check(response.error_code, None, || Resource::Group(group.to_string()))?;
         let mut results = response.responses.iter();
         results.try_for_each(|it| {
-            Error::check(it.error_code, it.error_message.as_deref(), || format!("topic {topic}"))
+            Error::check(it.error_code, it.error_message.as_deref(), || Resource::Topic(topic.to_string()))
         })
     }
 }

@@ -14,7 +14,7 @@ use kafka_protocol::{
 use serde::Serialize;
 
 use super::{DeadLetters, Group, StreamsDetails, assignment, progress::Progress};
-use crate::{Cluster, Error, Result, connection::Connection};
+use crate::{Cluster, Error, Resource, Result, connection::Connection};
 
 /// A group with its members and offsets.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -89,7 +89,7 @@ impl Cluster {
         self.add_deliveries(&mut found).await?;
         let details = |name: &String| {
             let group = found.iter().find(|group| group.name == *name);
-            group.cloned().ok_or_else(|| Error::Missing(format!("group {name}")))
+            group.cloned().ok_or_else(|| Error::Missing(Resource::Group(name.to_string())))
         };
         names.iter().map(details).collect()
     }
@@ -183,7 +183,7 @@ async fn consumer_groups(
         if other.contains(&group.error_code) {
             continue;
         }
-        Error::check(group.error_code, group.error_message.as_deref(), || format!("group {name}"))?;
+        Error::check(group.error_code, group.error_message.as_deref(), || Resource::Group(name.to_string()))?;
         found.push(GroupDetails {
             name,
             state: group.group_state.to_string(),
@@ -219,7 +219,7 @@ fn classic_group(group: classic::DescribedGroup, coordinator: i32) -> Result<Opt
     if group.error_code == ResponseError::GroupIdNotFound.code() || group.group_state.as_str() == "Dead" {
         return Ok(None);
     }
-    Error::check(group.error_code, group.error_message.as_deref(), || format!("group {name}"))?;
+    Error::check(group.error_code, group.error_message.as_deref(), || Resource::Group(name.to_string()))?;
     let of_consumers = group.protocol_type.as_str() == "consumer";
     let member = |member: classic::DescribedGroupMember| Member {
         id: member.member_id.to_string(),

@@ -11,7 +11,7 @@ use kafka_protocol::ResponseError;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{Change, GroupDetails, reset::commit_request};
-use crate::{Cluster, Error, Record, Result, Span};
+use crate::{Cluster, Error, Record, Resource, Result, Span};
 use outcome::{PartitionSet, Positions, pin_empty_partitions};
 
 /// Tagged field of OffsetCommit that makes the coordinator remove the group's members first. A coordinator that
@@ -123,7 +123,9 @@ impl Cluster {
             for change in changes.iter().filter(|it| !found.contains(&(name.clone(), it.partition))) {
                 let progress =
                     group.progress.iter().find(|it| it.partition == change.partition && it.topic == *name);
-                let end = progress.and_then(|it| it.end).ok_or_else(|| Error::leaderless(name))?;
+                let end = progress
+                    .and_then(|it| it.end)
+                    .ok_or_else(|| Error::leaderless(Resource::Other(name.clone())))?;
                 if change.to < end {
                     spans.push(Span { partition: change.partition, from: change.to, to: end });
                 }

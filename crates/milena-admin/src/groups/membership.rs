@@ -21,7 +21,7 @@ use super::{
     AssignedPartitions, Member, assignment,
     assignor::{self, COOPERATIVE_STRATEGY, OFFERED_STRATEGIES, Subscription},
 };
-use crate::{Cluster, Error, Offsets, Result};
+use crate::{Cluster, Error, Offsets, Resource, Result};
 
 /// The default `session.timeout.ms`. It is short, because the next command waits this long for a killed one.
 const DEFAULT_SESSION_TIMEOUT: Duration = Duration::from_secs(10);
@@ -254,7 +254,7 @@ impl GroupMember {
             }
             _ => None,
         };
-        Error::check(code, message, || format!("group {}", self.group))
+        Error::check(code, message, || Resource::Group(self.group.to_string()))
     }
 
     fn group_id(&self) -> GroupId {

@@ -13,7 +13,7 @@ use kafka_protocol::{
 use serde::Serialize;
 
 use super::{InFlight, PendingRecord};
-use crate::{Cluster, Error, OffsetSpec, Result, Topic};
+use crate::{Cluster, Error, OffsetSpec, Resource, Result, Topic};
 
 /// A group's position and lag in one partition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -186,7 +186,7 @@ impl Cluster {
                 let request = OffsetFetchRequest::default().with_groups(names.iter().map(wanted).collect());
                 for group in connection.ask(&request, i16::MAX).await?.groups {
                     let name = group.group_id.to_string();
-                    Error::check(group.error_code, None, || format!("group {name}"))?;
+                    Error::check(group.error_code, None, || Resource::Group(name.to_string()))?;
                     let offsets = group.topics.into_iter().flat_map(|topic| {
                         let name = topic.name.to_string();
                         let offset = |it: &kafka_protocol::messages::offset_fetch_response::OffsetFetchResponsePartitions| {
@@ -201,7 +201,7 @@ impl Cluster {
             for name in &names {
                 let request = OffsetFetchRequest::default().with_group_id(id(name)).with_topics(None);
                 let response = connection.ask(&request, i16::MAX).await?;
-                Error::check(response.error_code, None, || format!("group {name}"))?;
+                Error::check(response.error_code, None, || Resource::Group(name.to_string()))?;
                 let mut offsets = Vec::new();
                 for topic in response.topics {
                     for it in topic.partitions.iter().filter(|it| it.committed_offset >= 0) {

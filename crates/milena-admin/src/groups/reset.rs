@@ -12,7 +12,7 @@ use kafka_protocol::{
 };
 use serde::Serialize;
 
-use crate::{Cluster, Error, OffsetSpec, Offsets, Result, Topic};
+use crate::{Cluster, Error, OffsetSpec, Offsets, Resource, Result, Topic};
 
 /// Tagged field of OffsetCommit that distinguishes a reset from the late commit of a removed member.
 pub const RESET_TAG: i32 = 0x4d25;
@@ -115,7 +115,7 @@ impl Cluster {
         for (key, &offset) in offsets {
             let (topic, partition) = key.clone();
             let (Some(&first), Some(&end)) = (earliest.get(key), latest.get(key)) else {
-                return Err(Error::leaderless(&format!("partition {partition} of topic {topic}")));
+                return Err(Error::leaderless(Resource::Partition(topic.to_string(), partition)));
             };
             let from = committed.get(key).copied().flatten();
             changes.push(Change { topic, partition, from, to: offset.min(end).max(first) });
@@ -160,7 +160,7 @@ impl Cluster {
             for coordinator in self.coordinators(&names).await?.into_keys() {
                 for topic in self.ask(coordinator, request, 9).await?.topics {
                     for partition in &topic.partitions {
-                        Error::check(partition.error_code, None, || format!("group {group}"))?;
+                        Error::check(partition.error_code, None, || Resource::Group(group.to_string()))?;
                     }
                 }
             }

@@ -15,7 +15,7 @@ use milena_protocol::messages::{
 use serde::{Deserialize, Serialize};
 
 use super::{AssignedPartitions, Change, GroupDetails, Member, Progress};
-use crate::{Cluster, Error, OffsetSpec, Query, Record, Resource, Result, Topics};
+use crate::{Cluster, ConfigResource, Error, OffsetSpec, Query, Record, Resource, Result, Topics};
 
 /// The group type of share groups.
 pub(super) const SHARE: &str = "share";
@@ -144,7 +144,9 @@ impl Cluster {
         let mut found: HashMap<String, Vec<Progress>> = HashMap::new();
         for group in self.ask(coordinator, &request, i16::MAX).await?.groups {
             let name = group.group_id.to_string();
-            Error::check(group.error_code, group.error_message.as_deref(), || format!("group {name}"))?;
+            Error::check(group.error_code, group.error_message.as_deref(), || {
+                Resource::Group(name.to_string())
+            })?;
             let progress = found.entry(name).or_default();
             for topic in group.topics {
                 progress.extend(topic.partitions.iter().map(|partition| Progress {
@@ -171,7 +173,8 @@ impl Cluster {
     /// records are left out if the brokers do not report them.
     pub(super) async fn add_deliveries(&self, groups: &mut [GroupDetails]) -> Result<()> {
         let shares = groups.iter().filter(|group| group.kind == SHARE);
-        let resources: Vec<Resource> = shares.map(|group| Resource::Group(group.name.clone())).collect();
+        let resources: Vec<ConfigResource> =
+            shares.map(|group| ConfigResource::Group(group.name.clone())).collect();
         if resources.is_empty() {
             return Ok(());
         }
@@ -193,7 +196,8 @@ impl Cluster {
         let mut settings =
             self.settings(&resources, Some(&[DEAD_LETTER_TOPIC_CONFIG])).await.unwrap_or_default();
         for group in groups {
-            let Some(resource) = resources.iter().find(|it| **it == Resource::Group(group.name.clone()))
+            let Some(resource) =
+                resources.iter().find(|it| **it == ConfigResource::Group(group.name.clone()))
             else {
                 continue;
             };
@@ -244,11 +248,10 @@ impl Cluster {
                 // ours says what to do.
                 let is_not_empty = response.error_code == ResponseError::NonEmptyGroup.code();
                 let message = response.error_message.as_deref().filter(|_| !is_not_empty);
-                Error::check(response.error_code, message, || format!("group {group}"))?;
+                Error::check(response.error_code, message, || Resource::Group(group.to_string()))?;
                 for topic in &response.responses {
                     for it in &topic.partitions {
-                        let what =
-                            || format!("partition {} of topic {}", it.partition_index, topic.topic_name);
+                        let what = || Resource::Partition(topic.topic_name.to_string(), it.partition_index);
                         Error::check(it.error_code, it.error_message.as_deref(), what)?;
                     }
                 }
@@ -271,7 +274,7 @@ fn share_group(group: described::DescribedGroup, coordinator: i32) -> Result<Opt
     if other.iter().any(|error| error.code() == group.error_code) {
         return Ok(None);
     }
-    Error::check(group.error_code, group.error_message.as_deref(), || format!("group {name}"))?;
+    Error::check(group.error_code, group.error_message.as_deref(), || Resource::Group(name.to_string()))?;
     let owned = |topic: described::TopicPartitions| AssignedPartitions {
         topic: topic.topic_name.to_string(),
         partitions: topic.partitions,

@@ -7,7 +7,7 @@ use milena_protocol::messages::{StreamsGroupDescribeRequest, streams_group_descr
 use serde::Serialize;
 
 use super::{AssignedPartitions, GroupDetails, Member};
-use crate::{Cluster, Error, Result, Topic, connection::Connection};
+use crate::{Cluster, Error, Resource, Result, Topic, connection::Connection};
 
 /// The details that only a Streams group has.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -54,7 +54,7 @@ impl Cluster {
         let mut names = BTreeSet::new();
         for group in &groups {
             Error::check(group.error_code, group.error_message.as_deref(), || {
-                format!("group {}", group.group_id)
+                Resource::Group(group.group_id.to_string())
             })?;
             names.extend(needed_topics(group));
         }

@@ -8,7 +8,9 @@ use std::{
 use serde::Deserialize;
 
 use super::{GroupDetails, Progress, RecordPreview, share::SHARE, waiting::LagFacts};
-use crate::{Cluster, OffsetSpec, Record, Resource, Result, Span, Topic, Transaction, schemas::Decoder};
+use crate::{
+    Cluster, ConfigResource, OffsetSpec, Record, Result, Span, Topic, Transaction, schemas::Decoder,
+};
 
 /// The read-only group config in which Milena reports when the group reached each committed offset.
 const OFFSETS_REACHED_SETTING: &str = "milena.offsets.reached";
@@ -250,9 +252,9 @@ async fn offsets_reached(
     cluster: &Cluster,
     groups: &[GroupDetails],
 ) -> HashMap<(String, CommittedAt), (i64, i64)> {
-    let mut by_coordinator: BTreeMap<i32, Vec<Resource>> = BTreeMap::new();
+    let mut by_coordinator: BTreeMap<i32, Vec<ConfigResource>> = BTreeMap::new();
     for group in groups.iter().filter(|group| group.lag() > Some(0)) {
-        by_coordinator.entry(group.coordinator).or_default().push(Resource::Group(group.name.clone()));
+        by_coordinator.entry(group.coordinator).or_default().push(ConfigResource::Group(group.name.clone()));
     }
     let mut reached = HashMap::new();
     for (coordinator, groups) in by_coordinator {

@@ -1,7 +1,7 @@
 //! Fills in the default values of topic configs for which Kafka reports no default, such as `retention.ms`.
 //! They are derived from the corresponding broker configs, such as `log.retention.hours`.
 
-use crate::{Cluster, Resource, Setting};
+use crate::{Cluster, ConfigResource, Setting};
 
 /// Topic configs whose defaults Kafka does not report. Each entry lists the broker configs that supply the
 /// default, in order of precedence, each with the factor that converts its value to milliseconds.
@@ -30,7 +30,7 @@ pub async fn add_defaults(settings: &mut [Setting], cluster: &Cluster) {
     let Some(broker) = cluster.brokers().await.ok().and_then(|brokers| Some(brokers.first()?.id)) else {
         return;
     };
-    let found = cluster.settings(&[Resource::Broker(broker)], None).await.unwrap_or_default();
+    let found = cluster.settings(&[ConfigResource::Broker(broker)], None).await.unwrap_or_default();
     let number = |name: &str| -> Option<i64> {
         let mut all = found.values().flatten();
         all.find(|setting| setting.name == name)?.value.as_ref()?.parse().ok()

@@ -31,7 +31,7 @@ use self::{
     measure::PartitionAtRisk,
     report::Report,
 };
-use crate::{Cluster, Error, Resource, Result, Topic};
+use crate::{Cluster, ConfigResource, Error, Resource, Result, Topic};
 
 /// Maximum number of topics per DescribeConfigs request, which bounds the broker's memory for the response.
 const TOPICS_PER_REQUEST: usize = 200;
@@ -68,7 +68,7 @@ impl Cluster {
     /// Fails if there are warnings and the cluster would reject the changes.
     pub async fn deletion_warnings(
         &self,
-        resource: &Resource,
+        resource: &ConfigResource,
         changes: &BTreeMap<String, Option<String>>,
     ) -> Result<Vec<String>> {
         let Some(change) = ConfigChange::new(resource, changes) else { return Ok(Vec::new()) };
@@ -90,7 +90,7 @@ impl Cluster {
 /// The estimate for one change.
 struct Estimate<'a> {
     cluster: &'a Cluster,
-    resource: &'a Resource,
+    resource: &'a ConfigResource,
     change: ConfigChange,
     /// The time allowed for the whole estimate.
     wait: Duration,
@@ -101,7 +101,7 @@ impl Estimate<'_> {
     async fn warnings(&self) -> Result<Vec<String>> {
         let Estimate { cluster, deadline, .. } = *self;
         let brokers: BTreeSet<i32> = match self.resource {
-            Resource::Topic(name) => {
+            ConfigResource::Topic(name) => {
                 let topic = match deadline.run(cluster.topic(name)).await {
                     Ok(topic) => topic,
                     // A user who may alter configs may not be allowed to describe the topic.
@@ -111,7 +111,7 @@ impl Estimate<'_> {
                 let brokers = topic.partitions.iter().flat_map(|it| &it.replicas).copied().collect();
                 return self.topic_warnings(&[topic], &self.defaults(&brokers).await?).await;
             }
-            Resource::Broker(id) => BTreeSet::from([*id]),
+            ConfigResource::Broker(id) => BTreeSet::from([*id]),
             _ => deadline.run(cluster.brokers()).await?.iter().map(|broker| broker.id).collect(),
         };
         let defaults = self.defaults(&brokers).await?;
@@ -137,7 +137,7 @@ impl Estimate<'_> {
     /// Reads the defaults of each broker. Omits brokers that fail or are slow, unless the change is for that
     /// broker.
     async fn defaults(&self, brokers: &BTreeSet<i32>) -> Result<BTreeMap<i32, Layers>> {
-        let is_required = matches!(self.resource, Resource::Broker(_));
+        let is_required = matches!(self.resource, ConfigResource::Broker(_));
         let deadline = match is_required {
             true => self.deadline,
             false => Deadline(self.deadline.0.min(Deadline::after(self.wait / 3).0)),
@@ -149,25 +149,25 @@ impl Estimate<'_> {
     }
 
     async fn defaults_of(&self, broker: i32) -> Result<Layers> {
-        let missing = || Error::Missing(format!("config of broker {broker}"));
+        let missing = || Error::Missing(Resource::Other(format!("config of broker {broker}")));
         // A topic's description includes the broker's defaults, and needs no permission on the cluster.
-        if matches!(self.resource, Resource::Topic(_)) {
+        if matches!(self.resource, ConfigResource::Topic(_)) {
             let results = self.describe(Some(broker), std::slice::from_ref(self.resource)).await?;
             let layers = Layers::of_topic(results.first().ok_or_else(missing)?)?;
             if self.change.policies(&layers, &layers).is_some() {
                 return Ok(layers);
             }
         }
-        let results = self.describe(Some(broker), &[Resource::Broker(broker)]).await?;
+        let results = self.describe(Some(broker), &[ConfigResource::Broker(broker)]).await?;
         Layers::of_broker(results.first().ok_or_else(missing)?)
     }
 
     async fn describe(
         &self,
         broker: Option<i32>,
-        resources: &[Resource],
+        resources: &[ConfigResource],
     ) -> Result<Vec<DescribeConfigsResult>> {
-        let wanted = |resource: &Resource| {
+        let wanted = |resource: &ConfigResource| {
             let keys = layers::config_names(resource).into_iter().map(StrBytes::from_static_str);
             DescribeConfigsResource::default()
                 .with_resource_type(resource.kind())
@@ -191,11 +191,12 @@ impl Estimate<'_> {
     ) -> Result<Vec<String>> {
         let (mut report, mut by_leader) = (Report::default(), BTreeMap::<_, Vec<_>>::new());
         for topics in topics.chunks(TOPICS_PER_REQUEST) {
-            let resources: Vec<_> = topics.iter().map(|topic| Resource::Topic(topic.name.clone())).collect();
+            let resources: Vec<_> =
+                topics.iter().map(|topic| ConfigResource::Topic(topic.name.clone())).collect();
             let results = self.deadline.run(self.describe(None, &resources)).await?;
             for topic in topics {
                 let result = results.iter().find(|result| result.resource_name.as_str() == topic.name);
-                let result = result.ok_or_else(|| Error::Missing(format!("topic {}", topic.name)));
+                let result = result.ok_or_else(|| Error::Missing(Resource::Topic(topic.name.to_string())));
                 match result.and_then(Layers::of_topic) {
                     Ok(own) => self.add_partitions_at_risk(topic, &own, defaults, &mut by_leader),
                     Err(error) => report.add_unchecked(&topic.name, &error),
@@ -225,7 +226,7 @@ impl Estimate<'_> {
         for partition in &topic.partitions {
             // Followers count too, because each applies its own broker's defaults and may become the leader.
             let risks = (partition.leader.iter().chain(&partition.replicas))
-                .filter(|id| !matches!(self.resource, Resource::Broker(only) if only != *id))
+                .filter(|id| !matches!(self.resource, ConfigResource::Broker(only) if only != *id))
                 .map(|id| self.change.risks(own, defaults.get(id).unwrap_or(own)))
                 .find(|risks| !risks.is_empty());
             if let Some(risks) = risks {

@@ -8,7 +8,7 @@ use kafka_protocol::messages::{
 };
 
 use super::Source;
-use crate::{Cluster, Error, Resource, Result};
+use crate::{Cluster, ConfigResource, Error, Resource, Result};
 
 /// The sources of a value, in order of precedence.
 const SOURCES: [Source; 5] = [Source::Topic, Source::Broker, Source::Brokers, Source::File, Source::Default];
@@ -42,7 +42,7 @@ impl Cluster {
     /// Fails if the cluster would reject such a change, or if the current values cannot be read.
     pub async fn durability_warnings(
         &self,
-        resource: &Resource,
+        resource: &ConfigResource,
         changes: &BTreeMap<String, Option<String>>,
     ) -> Result<Vec<String>> {
         if changes.keys().all(|name| risk_of(name).is_none()) {
@@ -50,12 +50,14 @@ impl Cluster {
         }
         self.alter_configs(resource, changes, true).await?;
         let (level, broker) = match resource {
-            Resource::Broker(id) => (Source::Broker, Some(*id)),
+            ConfigResource::Broker(id) => (Source::Broker, Some(*id)),
             // Only a single broker reports the static values that the cluster-wide ones override.
-            Resource::Brokers => (Source::Brokers, self.brokers().await?.first().map(|broker| broker.id)),
+            ConfigResource::Brokers => {
+                (Source::Brokers, self.brokers().await?.first().map(|broker| broker.id))
+            }
             _ => (Source::Topic, None),
         };
-        let described = broker.map_or_else(|| resource.clone(), Resource::Broker);
+        let described = broker.map_or_else(|| resource.clone(), ConfigResource::Broker);
         let described = DescribeConfigsResource::default()
             .with_resource_type(described.kind())
             .with_resource_name(described.name())
@@ -68,7 +70,7 @@ impl Cluster {
         };
         let mut warnings = Vec::new();
         for result in connection.ask(&request, i16::MAX).await?.results {
-            Error::check(result.error_code, result.error_message.as_deref(), || resource.to_string())?;
+            Error::check(result.error_code, result.error_message.as_deref(), || Resource::from(resource))?;
             for config in &result.configs {
                 warnings.extend(
                     changes.get(config.name.as_str()).and_then(|new| warning(config, level, new.as_deref())),

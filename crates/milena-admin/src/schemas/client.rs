@@ -22,9 +22,8 @@ use serde_json::Value;
 use tokio::time::{sleep, timeout};
 
 use crate::{
-    Config, Dial, Error, Result, Sasl, Tcp,
+    Config, ConnectionFailure, Dial, Error, Result, Sasl, Server, Tcp,
     config::{RegistryConfig, RegistryUrl},
-    error::classify::REGISTRY_PREFIX,
     sasl::{read_token, request_token},
     tls::TlsClient,
 };
@@ -114,7 +113,7 @@ impl Registry {
     ) -> Result<T> {
         let body = body.map(|body| Bytes::from(body.to_string())).unwrap_or_default();
         serde_json::from_slice(&self.retry(method, target, body).await?).map_err(|error| {
-            let what = format!("the response from {} to {target}", self.name());
+            let what = format!("the response from {} to {target}", self.server());
             Error::Malformed { what, reason: error.to_string() }
         })
     }
@@ -128,7 +127,7 @@ impl Registry {
                     Ok((200..300, response)) => return Ok(response),
                     Ok((500.., _)) if Instant::now() < end => sleep(waits.next().unwrap_or_default()).await,
                     Ok((status, response)) => {
-                        return Err(parse_error_response(&self.name(), status, &response));
+                        return Err(parse_error_response(&self.server().to_string(), status, &response));
                     }
                     Err(error) => {
                         self.0.is_lost.store(true, Ordering::Relaxed);
@@ -184,7 +183,10 @@ impl Registry {
         let reply = reply
             .unwrap_or_else(|_| Err("the request timed out".into()))
             .map(|response| (response.status().as_u16(), response.into_body()))
-            .map_err(|error| Error::Lost { address: name_of(url), reason: error_chain(&*error) })?;
+            .map_err(|error| Error::Lost {
+                endpoint: server_at(url),
+                cause: ConnectionFailure::Other(error_chain(&*error)),
+            })?;
         if reply.0 != 401 {
             self.0.idle.lock().unwrap_or_else(PoisonError::into_inner).push(connection);
         }
@@ -202,39 +204,36 @@ impl Registry {
         let mut first = None;
         for (place, url) in urls.iter().enumerate().cycle().skip(preferred).take(urls.len()) {
             let opened = timeout(self.0.config.connect, self.open(url)).await;
-            match opened.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
+            match opened.unwrap_or_else(|_| Err(io::Error::from(io::ErrorKind::TimedOut).into())) {
                 Ok(requests) => {
                     self.0.preferred.store(place, Ordering::Relaxed);
                     return Ok(HttpConnection { requests, url: url.clone(), authorization });
                 }
-                Err(error) => {
-                    first.get_or_insert(Error::Unreachable {
-                        address: name_of(url),
-                        reason: error.to_string(),
-                    });
+                Err(cause) => {
+                    first.get_or_insert(Error::Connect { endpoint: server_at(url), cause });
                 }
             }
         }
         Err(first.unwrap_or_else(|| Error::Setting("schema.registry.url is empty".to_owned())))
     }
 
-    async fn open(&self, url: &RegistryUrl) -> io::Result<Connection> {
+    async fn open(&self, url: &RegistryUrl) -> std::result::Result<Connection, ConnectionFailure> {
         let mut stream = self.0.dial.dial_registry(&url.endpoint).await?;
         if let Some(encryption) = self.0.encryption.as_ref().filter(|_| url.has_tls) {
-            let encrypted = encryption.encrypt(stream, &url.endpoint).await;
-            stream = encrypted.map_err(|error| io::Error::other(format!("TLS: {error}")))?;
+            stream = encryption.encrypt(stream, &url.endpoint).await?;
         }
-        Connection::new(stream).await.map_err(io::Error::other)
+        Connection::new(stream).await.map_err(|error| ConnectionFailure::Other(error.to_string()))
     }
 
-    /// Returns the registry's name for error messages.
-    pub(super) fn name(&self) -> String {
-        self.0.settings.urls.get(self.0.preferred.load(Ordering::Relaxed)).map(name_of).unwrap_or_default()
+    /// Identifies the registry in errors.
+    pub(super) fn server(&self) -> Server {
+        let url = self.0.settings.urls.get(self.0.preferred.load(Ordering::Relaxed));
+        Server::Registry(url.map(ToString::to_string).unwrap_or_default())
     }
 }
 
-fn name_of(url: &RegistryUrl) -> String {
-    format!("{REGISTRY_PREFIX}{url}")
+fn server_at(url: &RegistryUrl) -> Server {
+    Server::Registry(url.to_string())
 }
 
 /// Returns the value of the `Authorization` header.

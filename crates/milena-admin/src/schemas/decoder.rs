@@ -14,7 +14,7 @@ use serde_json::value::RawValue;
 use uuid::Uuid;
 
 use super::{Primitive, Registry, SchemaText, client::if_found, encoder::needs_quotes};
-use crate::{Cluster, Error, Header, Record, Result, record::put_bytes};
+use crate::{Cluster, Error, Header, Record, Resource, Result, record::put_bytes};
 
 /// Maximum total size of the cached schema texts, in bytes. Parsed schemas take about 20 times as much.
 const MAX_CACHED_SCHEMA_BYTES: usize = 1 << 20;
@@ -410,7 +410,7 @@ async fn fetch_schema(registry: &Registry, subject: &str, id: SchemaId) -> Resul
     let text: SchemaText = match id {
         SchemaId::Id(id) => registry.schema_by_id(id, Some(subject)).await?,
         SchemaId::Guid(guid) => if_found(registry.get(&format!("/schemas/guids/{guid}")).await)?
-            .ok_or_else(|| Error::Missing(format!("schema with GUID {guid}")))?,
+            .ok_or_else(|| Error::Missing(Resource::Other(format!("schema with GUID {guid}"))))?,
     };
     registry.parse(subject, &text, &[]).await
 }

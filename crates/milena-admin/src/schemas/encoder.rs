@@ -5,7 +5,7 @@ use milena_schemas::{Format, Schema};
 use serde_json::Value;
 
 use super::{Part, SubjectVersion};
-use crate::{Cluster, Error, Result};
+use crate::{Cluster, Error, Resource, Result};
 
 /// The schema to encode a key or value with.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -39,7 +39,7 @@ impl Encoder {
     ) -> Result<Option<Encoder>> {
         let is_named = *choice != SchemaChoice::OfTopic;
         let Some(registry) = cluster.find_registry(is_named).await? else {
-            return if is_named { Err(Error::missing_registry()) } else { Ok(None) };
+            return if is_named { Err(Error::Missing(Resource::Registry)) } else { Ok(None) };
         };
         let own = part.subject(topic);
         let found = match choice {

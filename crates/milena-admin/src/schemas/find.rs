@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::Registry;
 use crate::{
-    Cluster, Endpoint, Error, Resource, Result, Topics,
+    Cluster, ConfigResource, Endpoint, Error, Resource, Result, Topics,
     config::{RegistryConfig, RegistryUrl},
 };
 
@@ -61,7 +61,7 @@ impl Cluster {
     }
 
     async fn served_registry(&self) -> Result<Option<ServedRegistry>> {
-        match self.json_lists(None, vec![Resource::Brokers], SCHEMAS_CONFIG).await {
+        match self.json_lists(None, vec![ConfigResource::Brokers], SCHEMAS_CONFIG).await {
             Ok(lists) => Ok(lists.into_values().flatten().next()),
             // The cluster has schemas, but does not serve them to the clients of this listener.
             Err(Error::Refused { error, .. }) if error.is(ResponseError::PolicyViolation) => {
@@ -77,8 +77,9 @@ impl Cluster {
     /// Connects to the registry on the broker's host, with the client's credentials and TLS config.
     async fn connect_registry(&self, served: &ServedRegistry) -> Result<Registry> {
         let cluster_id = self.metadata(&Topics::None).await?.cluster_id.map(|id| id.to_string());
-        let entrance =
-            self.any_broker_endpoint().ok_or_else(|| Error::Missing("reachable broker".to_owned()))?;
+        let entrance = self
+            .any_broker_endpoint()
+            .ok_or_else(|| Error::Missing(Resource::Other("reachable broker".to_owned())))?;
         let config = self.config();
         let registry_at = |host: &str, settings: RegistryConfig| {
             let endpoint = Endpoint { broker: entrance.broker, host: host.to_owned(), port: served.port };
@@ -113,7 +114,10 @@ async fn check_cluster(registry: &Registry, cluster_id: Option<&str>) -> Result<
         Some(id) if Some(id) == cluster_id => Ok(()),
         _ => {
             let reason = "the server at that address does not belong to this cluster".to_owned();
-            Err(Error::Unreachable { address: registry.name(), reason })
+            Err(Error::Connect {
+                endpoint: registry.server(),
+                cause: crate::ConnectionFailure::Other(reason),
+            })
         }
     }
 }

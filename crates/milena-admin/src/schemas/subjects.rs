@@ -10,7 +10,7 @@ use super::{
     Registry,
     client::{if_found, percent_encoded},
 };
-use crate::{Error, Result};
+use crate::{Error, Resource, Result};
 
 /// Maximum number of concurrent requests. Each needs its own connection.
 const PARALLEL_REGISTRY_REQUESTS: usize = 4;
@@ -207,7 +207,8 @@ impl Registry {
     /// Returns a subject's sorted version numbers. If `deleted` is true, includes soft-deleted versions.
     pub async fn version_numbers(&self, subject: &str, deleted: bool) -> Result<Vec<i32>> {
         let numbers = if_found(self.get(&format!("{}/versions?deleted={deleted}", route(subject))).await)?;
-        let mut numbers: Vec<i32> = numbers.ok_or_else(|| Error::Missing(format!("subject {subject}")))?;
+        let mut numbers: Vec<i32> =
+            numbers.ok_or_else(|| Error::Missing(Resource::Subject(subject.to_string())))?;
         numbers.sort_unstable();
         Ok(numbers)
     }
@@ -222,15 +223,15 @@ impl Registry {
     pub async fn version(&self, subject: &str, version: Option<i32>) -> Result<SubjectVersion> {
         self.find_version(subject, version).await?.ok_or_else(|| match version {
             Some(version) if version != latest() => {
-                Error::Missing(format!("version {version} of subject {subject}"))
+                Error::Missing(Resource::SubjectVersion(subject.to_string(), version))
             }
-            _ => Error::Missing(format!("subject {subject}")),
+            _ => Error::Missing(Resource::Subject(subject.to_string())),
         })
     }
 
     /// Returns the schema with this id in the context of `subject`, or in the default context.
     pub async fn schema_by_id(&self, id: i32, subject: Option<&str>) -> Result<SchemaText> {
-        let missing = || Error::Missing(format!("schema with id {id}"));
+        let missing = || Error::Missing(Resource::Other(format!("schema with id {id}")));
         if let Some(subject) = subject {
             match self.get(&format!("/schemas/ids/{id}?subject={}", percent_encoded(subject))).await {
                 // Look up the id again without `subject`, because the schema's real subject may be named
@@ -303,7 +304,7 @@ impl Registry {
         response
             .get("id")
             .and_then(Value::as_i64)
-            .ok_or_else(|| Error::Missing("id in the registry's response".to_owned()))
+            .ok_or_else(|| Error::Missing(Resource::Other("id in the registry's response".to_owned())))
     }
 
     /// Returns the reasons why the schema is incompatible with `subject`. The list is empty if it is
@@ -365,7 +366,7 @@ impl Registry {
                 });
             }
         }
-        Err(Error::Missing(format!("{field} in the registry's response")))
+        Err(Error::Missing(Resource::Other(format!("{field} in the registry's response"))))
     }
 
     /// Sets the compatibility level or the mode. If `value` is `None`, resets it to the registry's value or

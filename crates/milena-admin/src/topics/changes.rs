@@ -12,7 +12,7 @@ use kafka_protocol::{
     protocol::StrBytes,
 };
 
-use crate::{Cluster, Error, KafkaError, Result};
+use crate::{Cluster, Error, KafkaError, Resource, Result};
 
 /// Broker-side timeout for a topic change, in milliseconds. It is shorter than the default response timeout.
 const TOPIC_CHANGE_TIMEOUT_MS: i32 = 30_000;
@@ -166,7 +166,7 @@ impl Cluster {
             for (name, error) in send(&left).await? {
                 let outcome = match error {
                     None => Ok(()),
-                    Some(error) => Err(Error::Refused { what: format!("topic {name}"), error }),
+                    Some(error) => Err(Error::Refused { resource: Resource::Topic(name.to_string()), error }),
                 };
                 done.insert(name, outcome);
             }
@@ -183,7 +183,7 @@ impl Cluster {
                 break;
             }
         }
-        let silent = |name: &str| Err(Error::Missing(format!("response for topic {name}")));
+        let silent = |name: &str| Err(Error::Missing(Resource::Other(format!("response for topic {name}"))));
         let outcome = |name: String| {
             let outcome = done.remove(&name).unwrap_or_else(|| silent(&name));
             (name, outcome)

@@ -6,7 +6,7 @@ use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 
 use super::NewTopic;
-use crate::{Cluster, Error, OffsetSpec, Resource, Result};
+use crate::{Cluster, ConfigResource, Error, OffsetSpec, Result};
 
 /// The read-only broker config that lists the soft-deleted topics.
 const DELETED_TOPICS_CONFIG: &str = "milena.deleted.topics";
@@ -59,7 +59,7 @@ impl Cluster {
     pub async fn deleted_topics_by_broker(&self) -> Result<BTreeMap<i32, Vec<DeletedTopic>>> {
         let brokers = self.brokers().await?;
         let query = async |broker: i32| {
-            let resource = Resource::Broker(broker);
+            let resource = ConfigResource::Broker(broker);
             let source_response =
                 self.settings(std::slice::from_ref(&resource), Some(&[DELETED_TOPICS_CONFIG])).await?;
             let setting =

@@ -13,7 +13,7 @@ use kafka_protocol::{
 };
 use serde::Serialize;
 
-use crate::{Cluster, Error, OffsetSpec, Offsets, Resource, Result, Topic};
+use crate::{Cluster, ConfigResource, Error, OffsetSpec, Offsets, Resource, Result, Topic};
 
 /// Time that a leader waits for its followers and the bucket, in milliseconds.
 const DELETE_RECORDS_TIMEOUT_MS: i32 = 15_000;
@@ -73,8 +73,8 @@ impl RecordDeletion {
         self.partitions.iter().map(PartitionDeletion::records).fold(0, i64::saturating_add)
     }
 
-    fn partition_name(&self, partition: i32) -> String {
-        format!("partition {partition} of topic {}", self.topic)
+    fn resource(&self, partition: i32) -> Resource {
+        Resource::Partition(self.topic.clone(), partition)
     }
 }
 
@@ -112,7 +112,7 @@ impl Cluster {
             DeleteBefore::Time(time) => self.offsets(topics, OffsetSpec::Time(time), false).await?,
         };
         for partition in found.partitions.iter().map(|it| it.partition) {
-            let (key, name) = ((topic.to_owned(), partition), plan.partition_name(partition));
+            let (key, name) = ((topic.to_owned(), partition), plan.resource(partition));
             let (Some(&start), Some(&end), Some(&target)) =
                 (starts.get(&key), ends.get(&key), targets.get(&key))
             else {
@@ -137,7 +137,7 @@ impl Cluster {
         if topic.internal || name == "_schemas" {
             return refuse("it is an internal topic");
         }
-        let (resources, keys) = ([Resource::Topic(name.clone())], ["cleanup.policy"]);
+        let (resources, keys) = ([ConfigResource::Topic(name.clone())], ["cleanup.policy"]);
         let configs = match self.settings(&resources, Some(&keys[..])).await {
             Err(error) if error.is(ResponseError::TopicAuthorizationFailed) => {
                 return Ok(Some(format!(
@@ -173,8 +173,7 @@ impl Cluster {
     /// # Errors
     /// Fails without deleting anything if the topic cannot be found, or was re-created after the plan.
     pub async fn delete_records(&self, plan: &RecordDeletion) -> Result<Vec<(i32, Result<i64>)>> {
-        let leaderless =
-            |partition: i32| (partition, Err(Error::leaderless(&plan.partition_name(partition))));
+        let leaderless = |partition: i32| (partition, Err(Error::leaderless(plan.resource(partition))));
         let mut outcomes: BTreeMap<i32, Result<i64>> =
             plan.unavailable.iter().copied().map(leaderless).collect();
         outcomes.extend(plan.partitions.iter().map(|it| (it.partition, Ok(it.start))));
@@ -236,11 +235,12 @@ impl Cluster {
             .with_timeout_ms(DELETE_RECORDS_TIMEOUT_MS);
         let response = self.ask(leader, &request, i16::MAX).await;
         let outcome = |partition: i32| -> Result<i64> {
-            let name = plan.partition_name(partition);
+            let name = plan.resource(partition);
             let mut results =
                 response.as_ref().map_err(Error::clone)?.topics.iter().flat_map(|it| &it.partitions);
             let result = results.find(|it| it.partition_index == partition);
-            let result = result.ok_or_else(|| Error::Missing(format!("response for {name}")))?;
+            let result =
+                result.ok_or_else(|| Error::Missing(Resource::Other(format!("response for {name}"))))?;
             Error::check(result.error_code, describe_error(result.error_code), || name)?;
             Ok(result.low_watermark)
         };

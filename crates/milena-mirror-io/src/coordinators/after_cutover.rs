@@ -8,7 +8,7 @@ use std::{sync::Arc, time::Duration};
 
 use futures::future::BoxFuture;
 use kafka_protocol::messages::{DescribeTransactionsRequest, InitProducerIdRequest};
-use milena_admin::{Connection, Error};
+use milena_admin::{Connection, Error, Resource};
 use milena_coordinators::transactions::{self, Generation, Transaction};
 use milena_mirror::{
     coordinators::SourceTransaction,
@@ -100,7 +100,7 @@ impl CoordinatorLink {
         }
         let request = DescribeTransactionsRequest::default().with_transactional_ids(vec![text(id).into()]);
         let there = connection.ask(&request, i16::MAX).await?.transaction_states.pop();
-        let there = there.ok_or_else(|| Error::Missing(format!("transactional id {id}")))?;
+        let there = there.ok_or_else(|| Error::Missing(Resource::Other(format!("transactional id {id}"))))?;
         if there.error_code == transactions::Error::TransactionalIdNotFound.code() {
             return Ok(None);
         }

@@ -17,7 +17,7 @@ use kafka_protocol::{
         DescribeTransactionsRequest, EndTxnRequest, add_partitions_to_txn_request::AddPartitionsToTxnTopic,
     },
 };
-use milena_admin::Topics;
+use milena_admin::{Resource, Topics};
 use milena_coordinators::transactions::{Add, Anchor, Error, Producer, Transaction};
 use milena_coordinators_io::{FIRST_PRODUCER_ID, OFFSETS_TOPIC, new_producer_id};
 use milena_mirror::{
@@ -374,7 +374,7 @@ impl CoordinatorLink {
         let (image, source) = (self.image(), self.mirror.source().await?);
         let listing = Listing::of(&source.metadata(&Topics::Named(&[name])).await?);
         let listed = self.topic(&image, name).and_then(|topic| listing.origin_of(topic));
-        let listed = listed.ok_or_else(|| milena_admin::Error::Missing(format!("topic {name}")))?;
+        let listed = listed.ok_or_else(|| milena_admin::Error::Missing(Resource::Topic(name.to_string())))?;
         Log::at_source(&source, name, listed, index)?.end().await
     }
 

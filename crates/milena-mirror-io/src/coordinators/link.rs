@@ -15,7 +15,7 @@ use kafka_protocol::{
     messages::{FindCoordinatorRequest, list_groups_response::ListedGroup},
     protocol::Request,
 };
-use milena_admin::{Connection, Error, KafkaError};
+use milena_admin::{Connection, Error, KafkaError, Resource};
 use milena_control::cluster::{ClusterImage, Topic};
 use milena_coordinators::groups::{self, Response};
 use milena_coordinators_io::{GroupCoordinator, show_topics};
@@ -101,7 +101,10 @@ pub type GroupChange<'a> = Box<
 
 /// Converts a nonzero error code to an error about `what`.
 pub fn check(code: i16, what: &str) -> Result<(), Error> {
-    let refused = Error::Refused { what: what.to_owned(), error: KafkaError { code, message: None } };
+    let refused = Error::Refused {
+        resource: Resource::Other(what.to_owned()),
+        error: KafkaError { code, message: None },
+    };
     if code == 0 { Ok(()) } else { Err(refused) }
 }
 

@@ -6,7 +6,7 @@ use std::ops::ControlFlow;
 use kafka_protocol::messages::{
     DescribeTransactionsRequest, describe_transactions_response::TransactionState,
 };
-use milena_admin::{Error, Topics};
+use milena_admin::{Error, Resource, Topics};
 use milena_coordinators::transactions::{self, Producer, State, Transaction};
 use milena_mirror::{
     coordinators::{SourceTransaction, commit_token},
@@ -68,7 +68,8 @@ impl CoordinatorLink {
         for (name, indexes) in &here.partitions {
             let Some(topic) = self.topic(&image, name) else { continue };
             let listing = Listing::of(&source.metadata(&Topics::Named(&[&**name])).await?);
-            let listed = listing.origin_of(topic).ok_or_else(|| Error::Missing(format!("topic {name}")))?;
+            let listed =
+                listing.origin_of(topic).ok_or_else(|| Error::Missing(Resource::Topic(name.to_string())))?;
             for index in indexes {
                 let found =
                     last_outcome(Log::at_source(&source, name, listed, *index)?, here.producer).await?;
@@ -121,7 +122,7 @@ async fn last_outcome(log: Log<'_>, producer: Producer) -> Result<Option<bool>, 
         match batches.into_iter().rev().find_map(|(epoch, marker)| search.on_batch(epoch, marker)) {
             Some(LastMarker::Absent) => return Ok(None),
             Some(LastMarker::Pending) => {
-                return Err(Error::Missing(format!("marker of producer {}", producer.id)));
+                return Err(Error::Missing(Resource::Other(format!("marker of producer {}", producer.id))));
             }
             Some(LastMarker::Found(is_commit)) => return Ok(Some(is_commit)),
             None => end = from,

@@ -14,7 +14,7 @@ use kafka_protocol::{
     ResponseError,
     messages::{FetchRequest, FetchResponse, fetch_response::PartitionData},
 };
-use milena_admin::{Cluster, Connection, Pending};
+use milena_admin::{Cluster, Connection, Pending, Resource};
 use milena_mirror::{
     records::{Cursor, Fault, FetchedPartition, Fingerprint, LocalLog as _, NewBatches, Step, rewrite},
     transactions::cutover::{ends_open_transaction, is_final_check},
@@ -301,7 +301,10 @@ impl Fetcher {
         if let Some(error) = milena_admin::KafkaError::new(response.error_code, None)
             && !ends_session.into_iter().any(|code| error.is(code))
         {
-            return Err(milena_admin::Error::Refused { what: "a fetch from the source".to_owned(), error });
+            return Err(milena_admin::Error::Refused {
+                resource: Resource::Other("a fetch from the source".to_owned()),
+                error,
+            });
         }
         let (mut has_moved, mut out_of_range) = (false, Vec::new());
         for topic in response.responses {

@@ -4,7 +4,7 @@ use std::{ops::Range, time::Duration};
 
 use bytes::Bytes;
 use kafka_protocol::protocol::Request;
-use milena_admin::{Cluster, Error, Result};
+use milena_admin::{Cluster, Error, Resource, Result};
 use milena_control::cluster::Topic;
 use milena_mirror::{
     topics::{
@@ -61,7 +61,7 @@ pub struct PartitionLeader<'a> {
 }
 
 fn leaderless(topic: &str, index: i32) -> Error {
-    Error::Missing(format!("leader of partition {index} of topic {topic}"))
+    Error::Missing(Resource::Other(format!("leader of partition {index} of topic {topic}")))
 }
 
 impl<'a> Log<'a> {
@@ -104,8 +104,8 @@ impl<'a> Log<'a> {
             Log::Source(source, place) => source.ask(place.leader, request, version).await,
             Log::Peer(peers, place) => {
                 peers.ask(place.leader, version, request, PEER_TIMEOUT).await.map_err(|error| Error::Lost {
-                    address: format!("broker {}", place.leader),
-                    reason: error.to_string(),
+                    endpoint: milena_admin::Server::Peer(place.leader),
+                    cause: milena_admin::ConnectionFailure::Other(error.to_string()),
                 })
             }
             Log::Local(own) => Err(leaderless(&own.topic, own.index)),

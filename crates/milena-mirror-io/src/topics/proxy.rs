@@ -75,7 +75,7 @@ fn owning_mirror<'a>(image: &'a ClusterImage, name: &str) -> Option<&'a MirrorPl
 fn client_error(error: Error) -> Refusal {
     let code = match &error {
         Error::Refused { error, .. } => ResponseError::try_from_code(error.code),
-        Error::Unsupported { .. } | Error::Login { .. } | Error::Setting(_) => {
+        Error::Unsupported { .. } | Error::Authentication { .. } | Error::Setting(_) => {
             Some(ResponseError::PolicyViolation)
         }
         _ => None,

@@ -12,7 +12,7 @@ use kafka_protocol::{
     },
     protocol::StrBytes,
 };
-use milena_admin::{Cluster, Error, KafkaError, Result, Topics};
+use milena_admin::{Cluster, Error, KafkaError, Resource, Result, Topics};
 use milena_control::ConfigChanges;
 use milena_mirror::topics::{Listing, configs::SourceConfigs};
 
@@ -42,17 +42,20 @@ pub fn change_timeout_ms() -> i32 {
 /// Converts a nonzero error code to an error about `what`.
 pub fn check(code: i16, message: Option<&str>, what: &str) -> Result<()> {
     KafkaError::new(code, message)
-        .map_or(Ok(()), |error| Err(Error::Refused { what: what.to_owned(), error }))
+        .map_or(Ok(()), |error| Err(Error::Refused { resource: Resource::Other(what.to_owned()), error }))
 }
 
 /// Returns whether a request may succeed if it is retried.
 pub fn is_transient(error: &Error) -> bool {
-    error.is_retriable() || matches!(error, Error::Unreachable { .. } | Error::Lost { .. })
+    error.is_retriable() || matches!(error, Error::Connect { .. } | Error::Lost { .. })
 }
 
 /// Returns the single result of a request for one resource.
 pub fn only<T>(responses: impl IntoIterator<Item = T>) -> Result<T> {
-    responses.into_iter().next().ok_or_else(|| Error::Missing("response from the source".to_owned()))
+    responses
+        .into_iter()
+        .next()
+        .ok_or_else(|| Error::Missing(Resource::Other("response from the source".to_owned())))
 }
 
 /// Lists all topics that the mirror's principal may describe.

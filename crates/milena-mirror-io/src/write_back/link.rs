@@ -14,7 +14,7 @@ use kafka_protocol::messages::{
     ProduceRequest, ProduceResponse,
     produce_request::{PartitionProduceData, TopicProduceData},
 };
-use milena_admin::{Cluster, Connection, Error, Result};
+use milena_admin::{Cluster, Connection, Error, Resource, Result};
 use milena_mirror::topics::Listing;
 use parking_lot::Mutex;
 use tokio::{
@@ -164,7 +164,7 @@ impl WriteBackLink {
 }
 
 fn no_response() -> Error {
-    Error::Missing("response from the source".to_owned())
+    Error::Missing(Resource::Other("response from the source".to_owned()))
 }
 
 /// Checks that the topics still have these IDs. A request that names a topic would also reach a re-created topic.
@@ -176,7 +176,7 @@ pub async fn check_topic_ids(connection: &Connection, topics: BTreeMap<&str, Uui
     let listing = Listing::of(&connection.ask(&request, i16::MAX).await?);
     for (name, id) in topics {
         if !id.is_nil() && listing.topic(name).and_then(|it| it.id).is_some_and(|listed| listed != id) {
-            return Err(Error::Missing(format!("mirrored topic {name} at the source")));
+            return Err(Error::Missing(Resource::Other(format!("mirrored topic {name} at the source"))));
         }
     }
     Ok(())

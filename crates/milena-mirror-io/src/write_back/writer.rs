@@ -10,7 +10,7 @@ use std::{
 
 use backon::{BackoffBuilder as _, ExponentialBackoff, ExponentialBuilder};
 use kafka_protocol::ResponseError;
-use milena_admin::{Cluster, Error};
+use milena_admin::{Cluster, Error, Resource};
 use milena_control::cluster::Topic;
 use milena_crds::mirror::Phase;
 use milena_mirror::write_back::{
@@ -177,7 +177,7 @@ impl Writer {
         let listing = self.link.listing(&source, METADATA_CACHE_TIME).await?;
         let listed = listing.origin_of(&self.topic).ok_or_else(|| self.missing_origin())?;
         let Log::Source(_, place) = Log::at_source(&source, name, listed, self.replica.index)? else {
-            return Err(Error::Missing(format!("topic {name}")).into());
+            return Err(Error::Missing(Resource::Topic(name.to_string())).into());
         };
         if self.link.is_loop(&source, name).await? {
             return Err(WriterError::OutOfSync(
@@ -227,7 +227,7 @@ impl Writer {
     }
 
     fn missing_origin(&self) -> Error {
-        Error::Missing(format!("mirrored topic {} at the source", self.topic.name))
+        Error::Missing(Resource::Other(format!("mirrored topic {} at the source", self.topic.name)))
     }
 
     /// Ends the transactions that are open in the source cluster's copy of the partition. If they ended
@@ -436,7 +436,7 @@ impl Writer {
                 _ => return self.refresh_source_end(session).await,
             }
         }
-        Err(Error::Missing("marker of an aborted transaction".to_owned()).into())
+        Err(Error::Missing(Resource::Other("marker of an aborted transaction".to_owned())).into())
     }
 }
 

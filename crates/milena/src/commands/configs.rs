@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use clap::Subcommand;
-use milena_admin::{Cluster, Resource, Setting, Source, units::meaning};
+use milena_admin::{Cluster, ConfigResource, Setting, Source, units::meaning};
 
 use crate::{
     CommandError, CommandResult,
@@ -27,7 +27,7 @@ A resource is topic/NAME, broker/ID, brokers (the cluster-wide defaults) or grou
 pub struct Args {
     /// Resource: topic/NAME, broker/ID, brokers or group/NAME
     #[arg(value_name = "RESOURCE", value_parser = resource, required = true)]
-    of: Option<Resource>,
+    of: Option<ConfigResource>,
     /// Configs to show [default: all]
     #[arg(value_name = "NAME")]
     names: Vec<String>,
@@ -44,7 +44,7 @@ enum Action {
     Set {
         /// Resource: topic/NAME, broker/ID, brokers or group/NAME
         #[arg(value_name = "RESOURCE", value_parser = resource)]
-        of: Resource,
+        of: ConfigResource,
         /// Configs and their new values. Durations and sizes can have units, such as 7d or 1GiB
         #[arg(required = true, value_name = "NAME=VALUE", value_parser = setting)]
         values: Vec<ConfigArg>,
@@ -55,7 +55,7 @@ enum Action {
     Unset {
         /// Resource: topic/NAME, broker/ID, brokers or group/NAME
         #[arg(value_name = "RESOURCE", value_parser = resource)]
-        of: Resource,
+        of: ConfigResource,
         /// Configs to reset
         #[arg(required = true, value_name = "NAME")]
         names: Vec<String>,
@@ -65,13 +65,13 @@ enum Action {
 }
 
 /// Parses `topic/orders`, `broker/0`, `brokers` or `group/billing`.
-fn resource(text: &str) -> Result<Resource, String> {
+fn resource(text: &str) -> Result<ConfigResource, String> {
     let wrong = || "expected topic/NAME, broker/ID, brokers or group/NAME".to_owned();
     match text.split_once('/') {
-        None if text == "brokers" => Ok(Resource::Brokers),
-        Some(("topic", name)) if !name.is_empty() => Ok(Resource::Topic(name.to_owned())),
-        Some(("group", name)) if !name.is_empty() => Ok(Resource::Group(name.to_owned())),
-        Some(("broker", id)) => id.parse().map(Resource::Broker).map_err(|_| wrong()),
+        None if text == "brokers" => Ok(ConfigResource::Brokers),
+        Some(("topic", name)) if !name.is_empty() => Ok(ConfigResource::Topic(name.to_owned())),
+        Some(("group", name)) if !name.is_empty() => Ok(ConfigResource::Group(name.to_owned())),
+        Some(("broker", id)) => id.parse().map(ConfigResource::Broker).map_err(|_| wrong()),
         _ => Err(wrong()),
     }
 }
@@ -96,7 +96,7 @@ pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> CommandResult 
 }
 
 async fn show(
-    of: Resource,
+    of: ConfigResource,
     names: &[String],
     changed: bool,
     cluster: &Cluster,

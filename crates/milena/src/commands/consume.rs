@@ -7,7 +7,7 @@ mod source;
 use std::io::{self, IsTerminal as _, Write};
 
 use milena_admin::{
-    Cluster, OffsetSpec, Query, Record, Start,
+    Cluster, OffsetSpec, Query, Record, Resource, Start,
     schemas::{DecodedRecord, Decoder, Part, Primitive},
     user_input,
 };
@@ -292,7 +292,7 @@ async fn topics(patterns: &[String], cluster: &Cluster) -> Result<Vec<String>, C
     let known = cluster.topics().await?.into_iter().filter(|topic| !topic.internal);
     let topics = glob::select(patterns, &known.map(|topic| topic.name).collect::<Vec<_>>());
     if topics.is_empty() {
-        return Err(milena_admin::Error::Missing(format!("topic {}", patterns.join(" "))).into());
+        return Err(milena_admin::Error::Missing(Resource::Topic(patterns.join(" "))).into());
     }
     Ok(topics)
 }

@@ -9,7 +9,7 @@ mod streams;
 use std::collections::HashMap;
 
 use clap::Subcommand;
-use milena_admin::{Cluster, Group, GroupWatch, LagSummary, units::duration};
+use milena_admin::{Cluster, Group, GroupWatch, LagSummary, Resource, units::duration};
 use serde::Serialize;
 
 use crate::{
@@ -93,7 +93,7 @@ async fn list(
     let mut groups = cluster.groups().await?;
     for name in patterns.iter().filter(|pattern| !pattern.contains('*')) {
         if !groups.iter().any(|group| group.name == *name) {
-            return Err(milena_admin::Error::Missing(format!("group {name}")).into());
+            return Err(milena_admin::Error::Missing(Resource::Group(name.to_string())).into());
         }
     }
     let wanted = |name: &str| patterns.iter().any(|pattern| glob::matches(pattern, name));
@@ -186,7 +186,7 @@ async fn delete(
     if !names.iter().any(|name| known.contains(name))
         && let Some(name) = names.first()
     {
-        return Err(milena_admin::Error::Missing(format!("group {name}")).into());
+        return Err(milena_admin::Error::Missing(Resource::Group(name.to_string())).into());
     }
     if names.is_empty() {
         eprintln!("There are no groups with a matching name.");

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use milena_admin::{Cluster, Resource};
+use milena_admin::{Cluster, ConfigResource};
 use serde::Serialize;
 
 use crate::{
@@ -71,7 +71,7 @@ pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> CommandResult 
     if changes.is_empty() {
         return list(brokers, cluster, out).await;
     }
-    for levels in brokers.into_iter().map(Resource::LogLevels) {
+    for levels in brokers.into_iter().map(ConfigResource::LogLevels) {
         cluster.change_settings(&levels, &changes).await?;
         out.message(&format!("{levels} changed"))?;
     }
@@ -96,7 +96,8 @@ pub async fn run_for_operator(args: &Args, connect: &Connect, out: &mut Out) -> 
 async fn list(brokers: Vec<i32>, cluster: &Cluster, out: &mut Out) -> CommandResult {
     let mut levels = Vec::new();
     for broker in brokers {
-        let settings = cluster.settings(&[Resource::LogLevels(broker)], None).await?.into_values().flatten();
+        let settings =
+            cluster.settings(&[ConfigResource::LogLevels(broker)], None).await?.into_values().flatten();
         levels.extend(settings.map(|setting| ModuleLevel {
             broker,
             module: setting.name,

@@ -8,7 +8,7 @@ use std::{io::Write as _, path::PathBuf};
 
 use clap::Subcommand;
 use milena_admin::{
-    Cluster, Error,
+    Cluster, Error, Resource,
     schemas::{Policy, Registry, Subject},
 };
 use milena_schemas::Level;
@@ -171,7 +171,7 @@ async fn connect_registry(
         return Ok((registry, cluster));
     }
     let cluster = connect_with(place, properties).await?;
-    let registry = cluster.registry().await?.ok_or_else(Error::missing_registry)?;
+    let registry = cluster.registry().await?.ok_or(Error::Missing(Resource::Registry))?;
     Ok((registry, Some(cluster)))
 }
 
@@ -184,7 +184,7 @@ async fn select(
     let names = registry.subject_names(deleted).await?;
     let finds_none = |pattern: &&String| !names.iter().any(|name| glob::matches(pattern, name));
     match patterns.iter().find(finds_none) {
-        Some(pattern) => Err(Error::Missing(format!("subject {pattern}")).into()),
+        Some(pattern) => Err(Error::Missing(Resource::Subject(pattern.to_string())).into()),
         None if patterns.is_empty() => Ok(names),
         None => Ok(glob::select(patterns, &names)),
     }

@@ -3,7 +3,7 @@
 use std::{fs, path::PathBuf};
 
 use jiff::Timestamp;
-use milena_admin::{Cluster, Resource};
+use milena_admin::{Cluster, ConfigResource};
 use serde_json::json;
 use tokio::net::TcpStream;
 
@@ -94,7 +94,8 @@ async fn collect_from_brokers(cluster: &Cluster, bundle: &mut Bundle) -> Command
         .await?;
     for id in brokers {
         let config = async {
-            let settings = cluster.settings(&[Resource::Broker(id)], None).await?.into_values().flatten();
+            let settings =
+                cluster.settings(&[ConfigResource::Broker(id)], None).await?.into_values().flatten();
             Ok::<serde_json::Value, CommandError>(
                 settings.map(|setting| (setting.name, setting.value)).collect(),
             )

@@ -8,7 +8,7 @@ mod integrity;
 use std::collections::{BTreeMap, HashMap};
 
 use clap::Subcommand;
-use milena_admin::{Cluster, NewTopic, OffsetSpec, Resource, Topic};
+use milena_admin::{Cluster, ConfigResource, NewTopic, OffsetSpec, Resource, Topic};
 
 use crate::{
     CommandError, CommandResult,
@@ -224,7 +224,7 @@ async fn list(patterns: &[String], internal: bool, cluster: &Cluster, out: &mut 
     } else {
         for name in patterns.iter().filter(|pattern| !pattern.contains('*')) {
             if !topics.iter().any(|topic| topic.name == *name) {
-                return Err(milena_admin::Error::Missing(format!("topic {name}")).into());
+                return Err(milena_admin::Error::Missing(Resource::Topic(name.to_string())).into());
             }
         }
         topics.retain(|topic| patterns.iter().any(|pattern| glob::matches(pattern, &topic.name)));
@@ -305,7 +305,7 @@ async fn alter(
     // Change the configs before adding partitions. The cluster validates the configs as a whole, so nothing
     // has changed if it rejects them.
     if !changes.is_empty() {
-        let resource = Resource::Topic(topic.to_owned());
+        let resource = ConfigResource::Topic(topic.to_owned());
         confirm_config_change(confirmation.yes, cluster, &resource, &changes).await?;
         cluster.change_settings(&resource, &changes).await?;
     }
@@ -333,7 +333,7 @@ async fn delete(
     if !names.iter().any(|name| topics.iter().any(|topic| topic.name == *name))
         && let Some(name) = names.first()
     {
-        return Err(milena_admin::Error::Missing(format!("topic {name}")).into());
+        return Err(milena_admin::Error::Missing(Resource::Topic(name.to_string())).into());
     }
     if names.is_empty() {
         eprintln!("There are no topics with a matching name.");

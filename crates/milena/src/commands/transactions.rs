@@ -1,7 +1,7 @@
 //! `milena transactions`
 
 use jiff::Timestamp;
-use milena_admin::{Cluster, Transaction, units::duration};
+use milena_admin::{Cluster, Resource, Transaction, units::duration};
 
 use crate::{
     CommandResult,
@@ -50,7 +50,10 @@ pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> CommandResult 
         }
         Some(Action::Terminate { id, confirmation }) => {
             if !cluster.open_transactions().await?.iter().any(|it| it.transactional_id == id) {
-                return Err(milena_admin::Error::Missing(format!("open transaction with the ID {id}")).into());
+                return Err(milena_admin::Error::Missing(Resource::Other(format!(
+                    "open transaction with the ID {id}"
+                )))
+                .into());
             }
             confirm(confirmation.yes, &format!("Abort the transaction of {id}, and fence its producer?"))?;
             cluster.terminate_transaction(&id).await?;

@@ -6,7 +6,7 @@ use std::{
     io::{self, BufRead as _, IsTerminal as _, Write as _},
 };
 
-use milena_admin::{Cluster, Resource};
+use milena_admin::{Cluster, ConfigResource};
 
 use crate::{CommandError, CommandResult, output::escape};
 
@@ -38,7 +38,7 @@ pub fn confirm(yes: bool, question: &str) -> CommandResult {
 pub async fn confirm_config_change(
     yes: bool,
     cluster: &Cluster,
-    resource: &Resource,
+    resource: &ConfigResource,
     changes: &BTreeMap<String, Option<String>>,
 ) -> CommandResult {
     let durability = cluster.durability_warnings(resource, changes).await?;

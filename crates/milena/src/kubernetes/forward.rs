@@ -5,10 +5,10 @@ use std::io;
 use futures::future::BoxFuture;
 use k8s_openapi::api::core::v1::Pod;
 use kube::{Api, Client};
-use milena_admin::{Dial, Endpoint, Stream};
+use milena_admin::{ConnectionFailure, Dial, Endpoint, Stream};
 
 use super::pods::Pods;
-use crate::{advice::NO_POD, output::escape};
+use crate::output::escape;
 
 /// Dials broker pods through port-forwards.
 pub struct Forward {
@@ -28,12 +28,12 @@ impl Forward {
         let pod = self.pods.name_of(endpoint.broker.ok_or_else(unknown)?);
         let mut forwarder = self.api.portforward(&pod, &[port]).await.map_err(|error| {
             io::Error::other(match &error {
-                kube::Error::Api(status) if status.code == 404 => format!("{NO_POD} {pod}"),
-                kube::Error::Api(status) if status.code == 403 => {
+                kube::Error::Api(status) if status.code == 404 => ConnectionFailure::NoPod(pod.clone()),
+                kube::Error::Api(status) if status.code == 403 => ConnectionFailure::Other(
                     "port-forwarding is forbidden: it requires the RBAC permission to create pods/portforward"
-                        .to_owned()
-                }
-                error => super::cause(error),
+                        .to_owned(),
+                ),
+                error => ConnectionFailure::Other(super::cause(error)),
             })
         })?;
         let (Some(stream), Some(error)) = (forwarder.take_stream(port), forwarder.take_error(port)) else {

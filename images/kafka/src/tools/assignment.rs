@@ -8,7 +8,7 @@ use kafka_protocol::{
     },
     protocol::StrBytes,
 };
-use milena_admin::{Cluster, Error, KafkaError, NewTopic, Topic};
+use milena_admin::{Cluster, Error, KafkaError, NewTopic, Resource, Topic};
 
 /// Broker-side timeout for a change, in milliseconds.
 const CHANGE_TIMEOUT_MS: i32 = 30_000;
@@ -80,7 +80,7 @@ impl Assignment {
 
 fn check(topic: &str, code: i16, message: Option<&str>) -> Result<(), Error> {
     KafkaError::new(code, message)
-        .map_or(Ok(()), |error| Err(Error::Refused { what: format!("topic {topic}"), error }))
+        .map_or(Ok(()), |error| Err(Error::Refused { resource: Resource::Topic(topic.to_string()), error }))
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, num::NonZeroU32};
 
-use milena_admin::{Cluster, QuotaEntity, Resource, Source};
+use milena_admin::{Cluster, ConfigResource, QuotaEntity, Source};
 
 use super::{
     connect, container_settings,
@@ -153,18 +153,18 @@ fn password_and_iterations(mechanism: &str, options: &str) -> CliResult<(String,
     Ok((options.remove("password").ok_or_else(usage)?, iterations))
 }
 
-fn resource(kind: &str, name: &str) -> CliResult<Resource> {
+fn resource(kind: &str, name: &str) -> CliResult<ConfigResource> {
     let id = || {
         name.parse().map_err(|_| {
             format!("The entity name for {kind}s must be a valid integer broker id, found: {name}")
         })
     };
     Ok(match kind {
-        "topic" => Resource::Topic(name.to_owned()),
-        "group" => Resource::Group(name.to_owned()),
-        "broker" if name.is_empty() => Resource::Brokers,
-        "broker" => Resource::Broker(id()?),
-        "broker-logger" => Resource::LogLevels(id()?),
+        "topic" => ConfigResource::Topic(name.to_owned()),
+        "group" => ConfigResource::Group(name.to_owned()),
+        "broker" if name.is_empty() => ConfigResource::Brokers,
+        "broker" => ConfigResource::Broker(id()?),
+        "broker-logger" => ConfigResource::LogLevels(id()?),
         _ => return Err(format!("Invalid entity type {kind}s: expected one of topics, brokers, broker-loggers, groups, users, clients, ips").into()),
     })
 }
@@ -181,11 +181,11 @@ async fn describe(cluster: &Cluster, Entity { kind, name }: Entity<'_>, all: boo
     for name in names {
         let resource = resource(kind, &name)?;
         let (own, label) = match resource {
-            Resource::Topic(_) => (Some(Source::Topic), "DYNAMIC_TOPIC_CONFIG"),
-            Resource::Group(_) => (Some(Source::Group), "DYNAMIC_GROUP_CONFIG"),
-            Resource::Broker(_) => (Some(Source::Broker), "DYNAMIC_BROKER_CONFIG"),
-            Resource::Brokers => (Some(Source::Brokers), "DYNAMIC_DEFAULT_BROKER_CONFIG"),
-            Resource::LogLevels(_) => (None, ""),
+            ConfigResource::Topic(_) => (Some(Source::Topic), "DYNAMIC_TOPIC_CONFIG"),
+            ConfigResource::Group(_) => (Some(Source::Group), "DYNAMIC_GROUP_CONFIG"),
+            ConfigResource::Broker(_) => (Some(Source::Broker), "DYNAMIC_BROKER_CONFIG"),
+            ConfigResource::Brokers => (Some(Source::Brokers), "DYNAMIC_DEFAULT_BROKER_CONFIG"),
+            ConfigResource::LogLevels(_) => (None, ""),
         };
         let settings = cluster.settings(&[resource], None).await?;
         match name.as_str() {

@@ -1,7 +1,7 @@
 //! `kafka-topics`
 
 use kafka_protocol::ResponseError;
-use milena_admin::{Cluster, Error, NewTopic, Partition, Resource, Source, Topic};
+use milena_admin::{Cluster, ConfigResource, Error, NewTopic, Partition, Source, Topic};
 
 use super::{assignment::Assignment, connect, flags::Flags, joined, parse, topics_matching};
 use crate::CliResult;
@@ -108,7 +108,7 @@ async fn create(cluster: &Cluster, flags: &Flags, assignment: Option<Assignment>
 }
 
 async fn describe(cluster: &Cluster, topic: &Topic, flags: &Flags) -> CliResult {
-    let settings = cluster.settings(&[Resource::Topic(topic.name.clone())], None).await?;
+    let settings = cluster.settings(&[ConfigResource::Topic(topic.name.clone())], None).await?;
     let settings: Vec<_> = settings.into_values().flatten().collect();
     let least = settings.iter().find(|setting| setting.name == "min.insync.replicas");
     let least = least.and_then(|setting| setting.value.as_ref()?.parse().ok()).unwrap_or(1);

@@ -7,7 +7,7 @@ use kafka_protocol::messages::describe_configs_response::{
 };
 
 use super::rule::{self, Policy, Risk, UNLIMITED};
-use crate::{Error, Resource, Result, Source};
+use crate::{ConfigResource, Error, Resource, Result, Source};
 
 /// A config that decides when records are deleted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -59,12 +59,12 @@ enum Level {
     Static,
 }
 
-fn configs_of(resource: &Resource) -> &'static [(&'static str, Key)] {
-    if matches!(resource, Resource::Topic(_)) { TOPIC_CONFIGS } else { BROKER_CONFIGS }
+fn configs_of(resource: &ConfigResource) -> &'static [(&'static str, Key)] {
+    if matches!(resource, ConfigResource::Topic(_)) { TOPIC_CONFIGS } else { BROKER_CONFIGS }
 }
 
 /// Returns the names of the configs to describe for a topic or broker.
-pub fn config_names(resource: &Resource) -> Vec<&'static str> {
+pub fn config_names(resource: &ConfigResource) -> Vec<&'static str> {
     configs_of(resource).iter().map(|(name, _)| *name).collect()
 }
 
@@ -88,7 +88,7 @@ pub struct Layers(BTreeMap<(Key, Level), String>);
 impl Layers {
     /// Reads a topic's own values, and the defaults of the broker that described it.
     pub fn of_topic(result: &DescribeConfigsResult) -> Result<Layers> {
-        let mut layers = Layers::read(result, "topic", TOPIC_CONFIGS)?;
+        let mut layers = Layers::read(result, Resource::Topic, TOPIC_CONFIGS)?;
         // Apache Kafka omits a static `log.retention.hours` from a topic's synonyms. Milena lists it, so there
         // the built-in default applies if none is listed. Only Milena has a broker default for tiering.
         let mut synonyms = result.configs.iter().flat_map(|config| &config.synonyms);
@@ -99,11 +99,16 @@ impl Layers {
     }
 
     pub fn of_broker(result: &DescribeConfigsResult) -> Result<Layers> {
-        Layers::read(result, "broker", BROKER_CONFIGS)
+        let broker = |id: String| id.parse().map_or(Resource::AllBrokers, Resource::Broker);
+        Layers::read(result, broker, BROKER_CONFIGS)
     }
 
-    fn read(result: &DescribeConfigsResult, kind: &str, configs: &[(&str, Key)]) -> Result<Layers> {
-        let what = || format!("{kind} {}", result.resource_name.as_str());
+    fn read(
+        result: &DescribeConfigsResult,
+        resource: fn(String) -> Resource,
+        configs: &[(&str, Key)],
+    ) -> Result<Layers> {
+        let what = || resource(result.resource_name.to_string());
         Error::check(result.error_code, result.error_message.as_deref(), what)?;
         let mut layers = Layers::default();
         for (name, key) in configs {
@@ -142,12 +147,15 @@ pub struct ConfigChange {
 
 impl ConfigChange {
     /// Returns `None` if the changes cannot delete records, whatever the current configs are.
-    pub fn new(resource: &Resource, changes: &BTreeMap<String, Option<String>>) -> Option<ConfigChange> {
+    pub fn new(
+        resource: &ConfigResource,
+        changes: &BTreeMap<String, Option<String>>,
+    ) -> Option<ConfigChange> {
         let level = match resource {
-            Resource::Topic(_) => Level::Topic,
-            Resource::Broker(_) => Level::Broker,
-            Resource::Brokers => Level::Cluster,
-            Resource::LogLevels(_) | Resource::Group(_) => return None,
+            ConfigResource::Topic(_) => Level::Topic,
+            ConfigResource::Broker(_) => Level::Broker,
+            ConfigResource::Brokers => Level::Cluster,
+            ConfigResource::LogLevels(_) | ConfigResource::Group(_) => return None,
         };
         let mut values = BTreeMap::new();
         for (name, key) in configs_of(resource) {

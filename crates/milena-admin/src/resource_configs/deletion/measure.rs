@@ -12,7 +12,7 @@ use super::{
     Deadline,
     rule::{LogFacts, Loss, Position, Risk},
 };
-use crate::{Cluster, Connection, Error, Result};
+use crate::{Cluster, Connection, Error, Resource, Result};
 
 /// The ListOffsets timestamp for the first offset on disk, and the first version that supports it (KIP-405).
 const EARLIEST_LOCAL: i64 = -4;
@@ -60,7 +60,7 @@ pub async fn measure(
 ) {
     let Some(leader) = leader else {
         for partition in partitions {
-            partition.error = Some(Error::leaderless(&partition.name()));
+            partition.error = Some(Error::leaderless(Resource::Other(partition.name())));
         }
         return;
     };
@@ -110,10 +110,10 @@ async fn read_offsets(connection: &Connection, partitions: &mut [PartitionAtRisk
             replies.extend(topic.partitions.iter().map(|it| ((topic.name.as_str(), it.partition_index), it)));
         }
         for (position, partition) in wanted {
-            let missing = || Error::Missing(format!("offset for {}", partition.name()));
+            let missing = || Error::Missing(Resource::Other(format!("offset for {}", partition.name())));
             let reply = replies.get(&(partition.topic, partition.index)).ok_or_else(missing);
             let offset = reply.and_then(|reply| {
-                Error::check(reply.error_code, None, || partition.name())?;
+                Error::check(reply.error_code, None, || Resource::Other(partition.name()))?;
                 match (reply.offset, position) {
                     (offset @ 0.., _) => Ok(offset),
                     // No record is that recent.
@@ -134,7 +134,7 @@ async fn read_offsets(connection: &Connection, partitions: &mut [PartitionAtRisk
 async fn read_sizes(connection: &Connection, partitions: &mut [PartitionAtRisk<'_>]) -> Result<()> {
     let request = DescribeLogDirsRequest::default().with_topics(None);
     let response = connection.ask(&request, i16::MAX).await?;
-    Error::check(response.error_code, None, || "partition sizes".to_owned())?;
+    Error::check(response.error_code, None, || Resource::Other("partition sizes".to_owned()))?;
     let mut sizes = HashMap::new();
     for topic in response.results.iter().flat_map(|dir| &dir.topics) {
         let current = topic.partitions.iter().filter(|it| !it.is_future_key);

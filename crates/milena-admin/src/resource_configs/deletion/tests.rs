@@ -12,7 +12,7 @@ use super::{
     report::Report,
     rule::{Limit, LogFacts, Position, Risk, UNLIMITED, expiring_topics},
 };
-use crate::{DeletedTopic, Error, Resource};
+use crate::{ConfigResource, DeletedTopic, Error};
 
 const HOUR: i64 = 3_600_000;
 const WEEK: i64 = 168 * HOUR;
@@ -45,7 +45,7 @@ fn described(levels: &[(i8, &'static str)]) -> DescribeConfigsResult {
 
 /// Applies `changes`, in which a name without a value resets the config.
 fn risks(
-    resource: &Resource,
+    resource: &ConfigResource,
     own: &'static str,
     defaults: &[(i8, &'static str)],
     changes: &str,
@@ -57,7 +57,7 @@ fn risks(
     let Some(change) = ConfigChange::new(resource, &changes.collect()) else { return Vec::new() };
     let broker = Layers::of_broker(&described(&[defaults, &[(DEFAULT, BUILT_IN)]].concat())).unwrap();
     let risks = change.risks(&Layers::of_topic(&described(&[(TOPIC, own)])).unwrap(), &broker);
-    assert!(risks.is_empty() || matches!(resource, Resource::Topic(_)) || change.may_tighten(&broker));
+    assert!(risks.is_empty() || matches!(resource, ConfigResource::Topic(_)) || change.may_tighten(&broker));
     risks
 }
 
@@ -101,14 +101,14 @@ fn only_stricter_topic_configs_are_risks() {
         (tiered, "remote.log.delete.on.disable=true local.retention.ms=1", None),
         (tiered, "remote.log.delete.on.disable=TRUE remote.storage.enable", Some(Risk::BucketDiscarded)),
     ] {
-        let found = risks(&Resource::Topic("t".to_owned()), own, &[], changes);
+        let found = risks(&ConfigResource::Topic("t".to_owned()), own, &[], changes);
         assert_eq!(found, Vec::from_iter(expected), "{changes} on {own}");
     }
 }
 
 #[test]
 fn defaults_apply_in_order_of_precedence() {
-    let (all, one, set) = (&Resource::Brokers, &Resource::Broker(0), "log.retention.ms=5");
+    let (all, one, set) = (&ConfigResource::Brokers, &ConfigResource::Broker(0), "log.retention.ms=5");
     let forever = "log.retention.ms=-1";
     assert_eq!(risks(all, "", &[], set), [Risk::Age(limit(WEEK, 5))]);
     assert!(risks(all, "retention.ms=-1", &[], set).is_empty());

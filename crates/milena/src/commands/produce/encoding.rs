@@ -175,7 +175,7 @@ impl<'a> Encoding<'a> {
             let encoder = match Encoder::find(self.cluster, self.topic, part, &choice).await {
                 // If the user did not ask for a schema or a registry, only warn when the registry is
                 // unreachable or misconfigured. Users without schemas must still be able to produce.
-                Err(error @ (Error::Unreachable { .. } | Error::Lost { .. } | Error::Setting(_)))
+                Err(error @ (Error::Connect { .. } | Error::Lost { .. } | Error::Setting(_)))
                     if choice == SchemaChoice::OfTopic && !self.needs_registry =>
                 {
                     self.warn(&format!(

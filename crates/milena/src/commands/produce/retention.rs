@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use jiff::Timestamp;
-use milena_admin::{Cluster, Resource, units};
+use milena_admin::{Cluster, ConfigResource, units};
 use tokio::{sync::OnceCell, time::timeout};
 
 use crate::input::print_warnings;
@@ -49,7 +49,7 @@ impl<'a> RetentionCheck<'a> {
     /// Returns `None` if producers' timestamps cause no deletion, or if the user cannot read the configs.
     async fn read_retention(&self) -> Option<i64> {
         let names = ["retention.ms", "cleanup.policy", "message.timestamp.type"];
-        let topic = [Resource::Topic(self.topic.to_owned())];
+        let topic = [ConfigResource::Topic(self.topic.to_owned())];
         let (_, configs) = timeout(LOOKUP_TIMEOUT, self.cluster.settings(&topic, Some(&names)))
             .await
             .ok()?

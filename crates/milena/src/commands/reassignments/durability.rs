@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use milena_admin::{Broker, Cluster, Resource};
+use milena_admin::{Broker, Cluster, ConfigResource};
 
 use super::plan::Move;
 
@@ -14,12 +14,14 @@ pub async fn warnings(
 ) -> milena_admin::Result<Vec<String>> {
     let brokers = cluster.brokers().await?;
     let shrinking = moves.iter().filter(|one| one.to.len() < one.from.len());
-    let topics =
-        Vec::from_iter(shrinking.map(|one| Resource::Topic(one.topic.clone())).collect::<BTreeSet<_>>());
+    let topics = Vec::from_iter(
+        shrinking.map(|one| ConfigResource::Topic(one.topic.clone())).collect::<BTreeSet<_>>(),
+    );
     // A user who may reassign partitions need not be allowed to describe configs.
     let configs = cluster.settings(&topics, Some(&["min.insync.replicas"])).await.unwrap_or_default();
-    let min_isr =
-        |topic: &str| configs.get(&Resource::Topic(topic.to_owned()))?.first()?.value.as_ref()?.parse().ok();
+    let min_isr = |topic: &str| {
+        configs.get(&ConfigResource::Topic(topic.to_owned()))?.first()?.value.as_ref()?.parse().ok()
+    };
     let warnings: BTreeSet<_> =
         moves.iter().filter_map(|one| warning(one, min_isr(&one.topic), &brokers)).collect();
     let hint = (has_replicas_flag && !topics.is_empty())

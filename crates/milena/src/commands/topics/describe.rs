@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use milena_admin::{Cluster, OffsetSpec, Offsets, Partition, Resource, Setting, Source, Topic};
+use milena_admin::{Cluster, ConfigResource, OffsetSpec, Offsets, Partition, Setting, Source, Topic};
 use serde::Serialize;
 
 use crate::{
@@ -46,11 +46,11 @@ pub async fn run(names: &[String], cluster: &Cluster, out: &mut Out) -> CommandR
             sizes.insert((dir.broker, replica.topic, replica.partition), replica.size);
         }
     }
-    let resources: Vec<_> = topics.iter().map(|topic| Resource::Topic(topic.name.clone())).collect();
+    let resources: Vec<_> = topics.iter().map(|topic| ConfigResource::Topic(topic.name.clone())).collect();
     // A user who may not describe configs still sees the partitions.
     let mut settings = cluster.settings(&resources, None).await.unwrap_or_default();
     let describe = |topic: Topic| {
-        let mut changed = settings.remove(&Resource::Topic(topic.name.clone())).unwrap_or_default();
+        let mut changed = settings.remove(&ConfigResource::Topic(topic.name.clone())).unwrap_or_default();
         changed.retain(|setting| setting.source == Source::Topic);
         let offset = |offsets: &Offsets, number: i32| offsets.get(&(topic.name.clone(), number)).copied();
         let partition = |partition: Partition| DescribedPartition {

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use milena_admin::{Cluster, DamagedRange, ReplicaIntegrity};
+use milena_admin::{Cluster, DamagedRange, ReplicaIntegrity, Resource};
 use tokio::time::sleep;
 
 use crate::{
@@ -178,8 +178,11 @@ pub async fn skip(
 ) -> CommandResult {
     let subject = format!("offsets {first}-{last} of {topic}-{partition}");
     let found = cluster.topic(topic).await?.partitions.into_iter().find(|it| it.partition == partition);
-    let brokers =
-        found.ok_or_else(|| milena_admin::Error::Missing(format!("partition {topic}-{partition}")))?.replicas;
+    let brokers = found
+        .ok_or_else(|| {
+            milena_admin::Error::Missing(Resource::Other(format!("partition {topic}-{partition}")))
+        })?
+        .replicas;
     let range_of = |replica: &ReplicaIntegrity| {
         replica
             .damage

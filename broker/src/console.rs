@@ -13,7 +13,7 @@ use futures::{
 use http_body_util::Full;
 use hyper::{Request, header::HOST};
 use milena_admin::{Config, host_and_port};
-use milena_console::{Credentials, Host, LogIn, LoginWays, Page, Traffic};
+use milena_console::{Console, Credentials, Host, LogIn, LoginWays, Traffic};
 use milena_crds::names;
 use milena_http::Connection;
 use milena_node::memory;
@@ -38,8 +38,8 @@ pub struct ConsoleHost {
 
 impl ConsoleHost {
     /// Creates the console for these brokers.
-    pub fn page(process: Arc<dyn BrokerProcess>, recorder: Arc<Recorder>) -> Page {
-        Page::new(Arc::new(ConsoleHost { process, recorder }))
+    pub fn console(process: Arc<dyn BrokerProcess>, recorder: Arc<Recorder>) -> Console {
+        Console::new(Arc::new(ConsoleHost { process, recorder }))
     }
 }
 
@@ -92,7 +92,7 @@ impl Host for ConsoleHost {
     }
 
     fn memory_bytes(&self) -> usize {
-        memory::budgets().page_bytes()
+        memory::budgets().console_bytes()
     }
 
     fn names(&self) -> Vec<String> {

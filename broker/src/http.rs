@@ -8,7 +8,7 @@ use hyper::{
     body::{Bytes, Incoming},
     header::CONTENT_TYPE,
 };
-use milena_console::Page;
+use milena_console::Console;
 use milena_http::ServerConfig;
 use milena_isolation::Work;
 use milena_net::{Listener, PendingConnections};
@@ -34,20 +34,20 @@ const HTTP: ServerConfig = ServerConfig { max_head_bytes: 64 * 1024, ..ServerCon
 struct Site {
     process: Arc<dyn BrokerProcess>,
     traffic: Arc<Recorder>,
-    page: Page,
-    page_requests: Semaphore,
+    console: Console,
+    console_requests: Semaphore,
     uploads: Uploads,
 }
 
 /// Serves `/livez`, `/readyz`, `/metrics` and the web console for the life of the process.
 pub async fn serve(listener: Listener, process: Arc<dyn BrokerProcess>) {
     let traffic = Recorder::start(process.clone());
-    let page = ConsoleHost::page(process.clone(), traffic.clone());
+    let console = ConsoleHost::console(process.clone(), traffic.clone());
     let site = Arc::new(Site {
         process,
         traffic,
-        page,
-        page_requests: Semaphore::new(MAX_CONSOLE_REQUESTS),
+        console,
+        console_requests: Semaphore::new(MAX_CONSOLE_REQUESTS),
         uploads: Uploads::new(MAX_CONSOLE_UPLOADS),
     });
     let places = PendingConnections::default();
@@ -79,7 +79,7 @@ impl Site {
             return response;
         }
         let (head, body) = request.into_parts();
-        let limit = MAX_BODY_BYTES.min(memory::budgets().page_bytes());
+        let limit = MAX_BODY_BYTES.min(memory::budgets().console_bytes());
         let (body, mut upload) = match self.uploads.read(body, limit).await {
             Ok(read) => read,
             Err((status, message)) => {
@@ -89,10 +89,10 @@ impl Site {
         if !body.is_empty() {
             upload.take_turn().await;
         }
-        let _turn = self.page_requests.acquire().await;
+        let _turn = self.console_requests.acquire().await;
         let request = Request::from_parts(head, Full::new(Bytes::from(body)));
         let is_static_file = !request.uri().path().starts_with("/api/");
-        let response = self.page.answer(request).await;
+        let response = self.console.answer(request).await;
         if is_static_file {
             return response;
         }

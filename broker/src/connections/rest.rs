@@ -34,7 +34,7 @@ type Body = UnsyncBoxBody<Bytes, Infallible>;
 /// Serves the REST API for as long as the process lives. `only` restricts it to the clients of one Kafka listener.
 pub async fn serve_rest(listener: Listener, only: Option<String>, broker: BrokerProvider) {
     let port = HttpPort::new(Service::Rest(only), broker);
-    let shared = (port.clone(), Arc::new(RestApi::new(memory::budgets().page_bytes() / 2)));
+    let shared = (port.clone(), Arc::new(RestApi::new(memory::budgets().console_bytes() / 2)));
     port.serve(listener, move |client, request| {
         let (port, api) = shared.clone();
         async move {

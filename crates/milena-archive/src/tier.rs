@@ -29,13 +29,13 @@ mod pins;
 mod plan;
 mod quota;
 mod read;
+mod reconcile;
 mod recover;
 mod restored;
 mod salvage;
 mod search;
 mod state;
 mod sweep;
-mod takeover;
 #[cfg(test)]
 mod tests;
 mod unpack;

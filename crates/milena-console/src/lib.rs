@@ -1,6 +1,6 @@
 //! The web console: its static files and its JSON API under `/api/`.
 //!
-//! A [`Page`] turns an HTTP request into a response; the broker that serves it, a [`Host`], owns the
+//! A [`Console`] turns an HTTP request into a response; the broker that serves it, a [`Host`], owns the
 //! listener. The console reaches the cluster as an ordinary Kafka client with the user's credentials, so the
 //! brokers enforce ACLs on everything it shows or changes.
 
@@ -39,16 +39,16 @@ use call::ApiRequest;
 use sessions::Sessions;
 
 /// The web console of one broker.
-pub struct Page {
+pub struct Console {
     host: Arc<dyn Host>,
     sessions: Sessions,
 }
 
-impl Page {
+impl Console {
     /// Creates the console that `host` serves.
     #[must_use]
-    pub fn new(host: Arc<dyn Host>) -> Page {
-        Page { host, sessions: Sessions::default() }
+    pub fn new(host: Arc<dyn Host>) -> Console {
+        Console { host, sessions: Sessions::default() }
     }
 
     /// Handles an HTTP request.

@@ -5,7 +5,7 @@ use hyper::{Method, StatusCode};
 use serde_json::json;
 
 use crate::{
-    Page, access,
+    Console, access,
     call::ApiRequest,
     changes, clients, deletions, groups, guard, operations, overview, records,
     response::{self, ApiError, ApiResult},
@@ -13,27 +13,27 @@ use crate::{
 };
 
 /// Handles one request. Boxed, because the compiler cannot prove that the unboxed future is `Send`.
-pub fn handle<'a>(page: &'a Page, route: &'a str, call: ApiRequest) -> BoxFuture<'a, ApiResult> {
-    Box::pin(find(page, route, call))
+pub fn handle<'a>(console: &'a Console, route: &'a str, call: ApiRequest) -> BoxFuture<'a, ApiResult> {
+    Box::pin(find(console, route, call))
 }
 
-async fn find(page: &Page, route: &str, call: ApiRequest) -> ApiResult {
+async fn find(console: &Console, route: &str, call: ApiRequest) -> ApiResult {
     if route == "login" && call.method == Method::GET {
-        return response::json(&page.host.login_ways());
+        return response::json(&console.host.login_ways());
     }
     if route == "cluster" && call.method == Method::GET {
-        return response::json(&json!({ "label": page.host.cluster_label() }));
+        return response::json(&json!({ "label": console.host.cluster_label() }));
     }
-    let session = page.sessions.of(page.host.as_ref(), call.credentials())?;
+    let session = console.sessions.of(console.host.as_ref(), call.credentials())?;
     let session = session.as_ref();
     if call.method == Method::POST {
         guard::check_origin(&call.headers)?;
-        if !page.host.allows_changes() {
+        if !console.host.allows_changes() {
             let text = "the web console is read-only: set the broker config milena.page.changes=true to allow changes";
             return Err(ApiError::new(StatusCode::FORBIDDEN, text));
         }
         return match route {
-            "restart" => operations::restart_connector(page.host.as_ref(), session, &call).await,
+            "restart" => operations::restart_connector(console.host.as_ref(), session, &call).await,
             _ => changes::handle(session, route, &call).await,
         };
     }
@@ -45,12 +45,12 @@ async fn find(page: &Page, route: &str, call: ApiRequest) -> ApiResult {
             // The session connects to the cluster on first use, so this is where invalid credentials are
             // rejected.
             let has_schemas = session.cluster().await?.serves_registry().await;
-            let operations = page.host.operations();
+            let operations = console.host.operations();
             response::json(&json!({
                 "schemas": has_schemas,
-                "login": page.host.login_ways(),
-                "changes": page.host.allows_changes(),
-                "mirrors": page.host.has_mirrors(),
+                "login": console.host.login_ways(),
+                "changes": console.host.allows_changes(),
+                "mirrors": console.host.has_mirrors(),
                 "connectors": operations.as_ref().is_some_and(|it| it.has_connectors()),
                 "backups": operations.is_some_and(|it| it.has_bucket()),
                 "version": env!("CARGO_PKG_VERSION"),
@@ -59,7 +59,7 @@ async fn find(page: &Page, route: &str, call: ApiRequest) -> ApiResult {
         "overview" => overview::handle(session).await,
         "traffic" => {
             session.cluster().await?;
-            response::json(&page.host.traffic().await)
+            response::json(&console.host.traffic().await)
         }
         "topics" => topics::handle(session, &call).await,
         "busiest" => overview::section(session, topics::busiest(session)).await.or_else(section_error),
@@ -72,10 +72,10 @@ async fn find(page: &Page, route: &str, call: ApiRequest) -> ApiResult {
         "mirrors" => response::json(&json!({ "mirrors": session.cluster().await?.mirrors().await? })),
         "acls" => access::acls(session, &call).await,
         "users" => access::users(session, &call).await,
-        "permissions" => operations::permissions(page.host.as_ref(), session, &call).await,
-        "connectors" => operations::connectors(page.host.as_ref(), session).await,
-        "backups" => operations::restore_points(page.host.as_ref(), session, &call).await,
-        "export" => records::export(session, &call, page.host.memory_bytes()).await,
+        "permissions" => operations::permissions(console.host.as_ref(), session, &call).await,
+        "connectors" => operations::connectors(console.host.as_ref(), session).await,
+        "backups" => operations::restore_points(console.host.as_ref(), session, &call).await,
+        "export" => records::export(session, &call, console.host.memory_bytes()).await,
         "subjects" => schemas::subjects(session, &call).await,
         "subject" => schemas::one(session, &call).await,
         "schema" => schemas::by_id(session, &call).await,

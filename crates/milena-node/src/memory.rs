@@ -245,7 +245,7 @@ impl Budgets {
     }
 
     /// Returns the maximum size of a web console response, in bytes.
-    pub fn page_bytes(self) -> usize {
+    pub fn console_bytes(self) -> usize {
         self.share(CONSOLE_EXPORT)
     }
 
@@ -297,7 +297,7 @@ mod tests {
                 + budgets.share(SOCKET_BUFFERS)
                 + 2 * budgets.small_budget_bytes()
                 + budgets.shared_bytes()
-                + 2 * budgets.page_bytes();
+                + 2 * budgets.console_bytes();
             assert!(batches.turns > 0 && all + limit / 16 <= limit, "{all} of {limit}");
         }
     }

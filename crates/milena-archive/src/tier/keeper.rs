@@ -194,8 +194,7 @@ impl Keeper {
         {
             self.held = None;
             self.rewrite_state.release_permit();
-            let taken = self.take_over(policy).await;
-            taken.inspect_err(|_| self.held = None)?;
+            self.reconcile(policy).await.inspect_err(|_| self.held = None)?;
         }
         self.record_completed_restore(policy).await?;
         self.expire(policy).await?;

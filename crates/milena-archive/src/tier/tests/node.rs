@@ -126,7 +126,7 @@ impl Node {
         self.high_watermark.store(self.reader().log_end_offset(), SeqCst);
     }
 
-    /// Copies the leader's new records, and takes over its log start offset.
+    /// Copies the leader's new records, and adopts its log start offset.
     pub fn follow(&self, leader: &Node) {
         let (source, mut log) = (leader.reader(), self.log.lock());
         if log.log_end_offset() < source.log_start_offset() {

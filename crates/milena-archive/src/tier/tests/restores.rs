@@ -698,7 +698,7 @@ impl Simulation {
             let committed = world.pipelines.iter().map(|pipeline| pipeline.committed).collect();
             let (input_end, began_ms) = (world.inputs.len() as i64, self.now_ms());
             if world.random.random_ratio(1, 10) {
-                // Discard the in-memory state, as if another broker had taken over the task of creating
+                // Discard the in-memory state, as if another broker had assumed the task of creating
                 // restore points.
                 points = RestorePoints::new(bucket.clone());
             }

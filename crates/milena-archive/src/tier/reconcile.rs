@@ -22,7 +22,7 @@ use crate::{bucket::Version, manifest::Manifest};
 impl Keeper {
     /// Reads the manifest and reconciles it with the local log. Then writes the manifest back, which fences
     /// earlier leaders of the partition, and completes a held log.
-    pub(super) async fn take_over(&mut self, policy: &Policy) -> Result<(), TierError> {
+    pub(super) async fn reconcile(&mut self, policy: &Policy) -> Result<(), TierError> {
         let began = Instant::now();
         let mut ticket = self.log.archive.paging.loads.ticket();
         let mut read = self.read_manifest(policy, &mut ticket).await;

@@ -149,7 +149,7 @@ fn explore(seen: &Observed<'_>, needs: &[Need], replicas: &[Replica], visit: &mu
 }
 
 #[test]
-fn named_takeovers() {
+fn named_reconciliations() {
     use {Action::*, Refusal::*};
     let held = |log| Replica { is_held: true, ..log };
     let shared = |log| Replica { shares_history: true, ..log };
@@ -217,7 +217,7 @@ fn named_takeovers() {
 }
 
 #[test]
-fn every_takeover_keeps_rules_16_20_and_22() {
+fn every_reconciliation_keeps_rules_16_20_and_22() {
     let (replicas, mut reached) = (all_replicas(), HashSet::new());
     for (found, is_stored) in all_manifests() {
         for policy in BOTH.map(policy) {

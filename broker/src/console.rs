@@ -79,8 +79,8 @@ impl Host for ConsoleHost {
         Some(Box::new(operations::BrokerOperations(self.process.brokers().pop()?)))
     }
 
-    fn cluster_label(&self) -> Option<String> {
-        Some(self.process.cluster_label())
+    fn cluster_label(&self) -> String {
+        self.process.cluster_label()
     }
 
     fn has_mirrors(&self) -> bool {

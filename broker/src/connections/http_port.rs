@@ -64,7 +64,7 @@ impl HttpPort {
             tokio::spawn(async move {
                 let serve = async move {
                     let (connection, client) = port.handshake(connection).await?;
-                    HTTP.serve_streaming(connection, move |request| handle(client.clone(), request))
+                    HTTP.serve(connection, move |request| handle(client.clone(), request))
                         .await
                         .map_err(io::Error::other)
                 };

@@ -18,7 +18,7 @@ use milena_node::{
     memory::{self, HTTP_RESPONSES},
     node::Node,
 };
-use milena_rest::{Access, Caller, OPENAPI, RestApi, RestError, Route};
+use milena_rest::{Access, OPENAPI, RestApi, RestError, Route};
 
 use super::http_port::{BrokerProvider, HttpClient, HttpPort, Service};
 use crate::{
@@ -164,10 +164,11 @@ fn describe_caller(node: &Arc<Node>, peer: &Peer, authorization: &[u8]) -> Resul
     let principal = peer.principal.load_full();
     let identity =
         format!("{:p} {address} {} {sasl:?} {principal:?}", Arc::as_ptr(node), listener.security_protocol());
-    let key = if sasl.is_some() { authorization.to_vec() } else { Vec::new() };
+    let credentials = if sasl.is_some() { authorization.to_vec() } else { Vec::new() };
     let dial = Arc::new(SameCluster::new(node, listener));
-    let caller = Caller {
-        key,
+    Ok(Access {
+        cluster_id: node.view().image.cluster_id.to_string(),
+        credentials,
         config: Config {
             sasl,
             dial,
@@ -175,10 +176,10 @@ fn describe_caller(node: &Arc<Node>, peer: &Peer, authorization: &[u8]) -> Resul
             patience: RETRY_TIMEOUT,
             ..Config::new(&address)
         },
-    };
-    let mut access = Access::new(&node.view().image.cluster_id, caller);
-    (access.user, access.identity) = (principal.name().into(), identity.into());
-    Ok(access)
+        user: principal.name().into(),
+        identity: identity.into(),
+        max_batch_bytes: usize::MAX,
+    })
 }
 
 fn respond(status: StatusCode, content_type: &'static str, body: Body) -> Response<Body> {

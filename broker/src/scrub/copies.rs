@@ -242,7 +242,7 @@ impl<'a> Copies<'a> {
         };
         let deadline = Instant::now() + TIMEOUT;
         let bytes = loop {
-            match archived.locate(&manifest, request) {
+            match archived.locate(&manifest, request).map(|(located, _)| located) {
                 Ok(Located::Records(slice, _)) => {
                     end = end.min(slice.next_offset);
                     break slice.read().ok().flatten().ok_or("the local cache is unreadable")?;

@@ -95,15 +95,7 @@ pub enum Condition {
 
 impl Cluster {
     /// Finds the partitions that have no leader, have out-of-sync replicas, or cannot read their tiered
-    /// records.
-    ///
-    /// # Errors
-    /// Fails if no broker responds.
-    pub async fn health(&self) -> Result<Health> {
-        Ok(self.diagnose().await?.health)
-    }
-
-    /// Like [`Cluster::health`], and also returns the brokers' conditions.
+    /// records. Also returns the brokers' conditions.
     ///
     /// Every broker is asked, because metadata keeps listing a dead broker while the controller is down.
     ///

@@ -48,7 +48,7 @@ fn archive(node: &Node) -> Option<&Arc<Archive>> {
         milena_archive::threads::start(
             limits.copiers.saturating_add(limits.readers).saturating_add(EXTRA_BLOCKING_THREADS),
         );
-        let archive = Archive::with_upload_memory(storage.bucket.clone(), limits, memory_bytes);
+        let archive = Archive::new(storage.bucket.clone(), limits, memory_bytes);
         archive.require_claim();
         archive
     }))

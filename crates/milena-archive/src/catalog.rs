@@ -35,9 +35,7 @@ pub use losses::LostRecords;
 pub use plan::{Filter, Target, matches};
 pub use points::{RestorePoints, forget_topic_deletion, record_topic_deletion};
 pub(crate) use store::{HOUR_MS, RestorePoint};
-pub use store::{
-    Summary, delete_expired_restore_points, find_restore_point, list_restore_points, read_summary, show_time,
-};
+pub use store::{Summary, find_restore_point, list_restore_points, read_summary, show_time};
 
 /// The metadata of a cluster at one restore point. It contains no passwords or keys.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

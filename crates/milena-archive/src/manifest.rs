@@ -27,7 +27,7 @@ pub const BORROWED_EPOCH: i32 = 0;
 /// A *borrowed* segment is read in place from an *origin*: the cluster that this one was restored or copied
 /// from.
 ///
-/// [`Manifest::read`] and [`Manifest::decode`] return every segment. A *head* for which [`Manifest::is_paged`]
+/// [`Manifest::read`] returns every segment. A *head* for which [`Manifest::is_paged`]
 /// holds may have any segment but the first and the last in [pages](crate::pages). It is not meant to be edited
 /// outside this crate.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -212,17 +212,7 @@ impl Manifest {
         }
     }
 
-    /// Parses and validates the output of [`Manifest::encode`].
-    ///
-    /// # Errors
-    /// The reason why the bytes are not a valid and complete manifest.
-    pub fn decode(bytes: &[u8]) -> Result<Manifest, String> {
-        let manifest = Manifest::decode_head(bytes)?;
-        let is_complete = manifest.pages.is_empty() && manifest.retired_pages.is_empty();
-        if is_complete { Ok(manifest) } else { Err("some of its entries are in pages".to_owned()) }
-    }
-
-    /// Like [`Manifest::decode`], but accepts references to pages.
+    /// Parses and validates the output of [`Manifest::encode`], which may refer to pages.
     ///
     /// # Errors
     /// The reason why the bytes are not a valid manifest.

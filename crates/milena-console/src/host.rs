@@ -20,9 +20,7 @@ pub trait Host: Send + Sync + 'static {
     fn allows_changes(&self) -> bool;
 
     /// Returns the text that identifies the cluster in the header and the title, also before authentication.
-    fn cluster_label(&self) -> Option<String> {
-        None
-    }
+    fn cluster_label(&self) -> String;
 
     /// Returns whether the cluster mirrors another one.
     fn has_mirrors(&self) -> bool;
@@ -38,9 +36,7 @@ pub trait Host: Send + Sync + 'static {
     fn traffic(&self) -> BoxFuture<'_, Traffic>;
 
     /// Returns access to the state that the Kafka protocol does not expose, or `None` if no broker is running.
-    fn operations(&self) -> Option<Box<dyn Operations>> {
-        None
-    }
+    fn operations(&self) -> Option<Box<dyn Operations>>;
 }
 
 /// Operations that run with the broker's own access. The console checks the user's permissions before it calls them.
@@ -58,9 +54,7 @@ pub trait Operations: Send + Sync {
     fn permissions(&self, principal: &str, groups: &[&str]) -> Result<Value, String>;
 
     /// Returns the principals of the super users.
-    fn super_users(&self) -> Vec<String> {
-        Vec::new()
-    }
+    fn super_users(&self) -> Vec<String>;
 
     /// Lists the connectors with their status.
     fn connectors(&self) -> BoxFuture<'_, Result<Vec<Value>, String>>;

@@ -2,7 +2,6 @@
 
 use std::{convert::Infallible, time::Duration};
 
-use http_body_util::Full;
 use hyper::{
     Request, Response,
     body::{Body, Bytes, Incoming},
@@ -51,19 +50,7 @@ impl ServerConfig {
     ///
     /// # Errors
     /// The connection failed, or the client exceeded a limit.
-    pub async fn serve<F: Future<Output = Response<Full<Bytes>>>>(
-        self,
-        stream: impl AsyncRead + AsyncWrite + Unpin + 'static,
-        handle: impl Fn(Request<Incoming>) -> F,
-    ) -> hyper::Result<()> {
-        self.serve_streaming(stream, handle).await
-    }
-
-    /// Like [`ServerConfig::serve`], but for any type of response body.
-    ///
-    /// # Errors
-    /// The connection failed, or the client exceeded a limit.
-    pub async fn serve_streaming<B, F>(
+    pub async fn serve<B, F>(
         self,
         mut stream: impl AsyncRead + AsyncWrite + Unpin + 'static,
         handle: impl Fn(Request<Incoming>) -> F,
@@ -97,8 +84,10 @@ mod tests {
             client.read_to_end(&mut Vec::new()).await?;
             client.write_all(&vec![0; 100_000]).await
         };
-        let (served, sent) =
-            tokio::join!(ServerConfig::DEFAULT.serve(server, |_| async { Response::default() }), send);
+        let (served, sent) = tokio::join!(
+            ServerConfig::DEFAULT.serve(server, |_| async { Response::new(String::new()) }),
+            send
+        );
         served.unwrap();
         sent.unwrap();
     }

@@ -52,7 +52,13 @@ async fn connection_without_keep_alive_serves_one_request() {
 async fn silent_client_is_disconnected() {
     let (_client, server) = duplex(1024);
     let config = ServerConfig { head_timeout: Duration::from_millis(1), ..ServerConfig::DEFAULT };
-    assert!(config.serve(server, |_| async { Response::default() }).await.unwrap_err().is_timeout());
+    assert!(
+        config
+            .serve(server, |_| async { Response::<Full<Bytes>>::default() })
+            .await
+            .unwrap_err()
+            .is_timeout()
+    );
 }
 
 #[tokio::test]
@@ -61,7 +67,7 @@ async fn https_only_client_rejects_plain_http() {
     let url = format!("http://{}/", listener.local_addr().unwrap());
     tokio::spawn(async move {
         let (stream, _) = listener.accept().await.unwrap();
-        ServerConfig::DEFAULT.serve(stream, |_| async { Response::default() }).await
+        ServerConfig::DEFAULT.serve(stream, |_| async { Response::<Full<Bytes>>::default() }).await
     });
     let get = |https_only| {
         let config = ClientConfig {

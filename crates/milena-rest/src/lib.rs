@@ -48,36 +48,20 @@ const MIN_BYTES: usize = 16 << 10;
 /// The body of a response in streaming mode.
 pub type ReportStream = UnsyncBoxBody<Bytes, Infallible>;
 
-/// An authenticated caller.
-pub struct Caller {
-    /// Identifies the credentials.
-    pub key: Vec<u8>,
-    /// The client config with those credentials.
-    pub config: Config,
-}
-
 /// What the broker knows about a request that it has authenticated and authorized.
-#[non_exhaustive]
 pub struct Access {
     /// The cluster id.
     pub cluster_id: String,
-    /// The credentials.
-    pub caller: Caller,
+    /// Identifies the credentials.
+    pub credentials: Vec<u8>,
+    /// The client config with those credentials.
+    pub config: Config,
     /// The user name. A user's requests share a memory budget, producers and the throttle time.
     pub user: Vec<u8>,
     /// Identifies the listener and the principal with its groups. Equal identities share their connections.
     pub identity: Vec<u8>,
     /// The topic's size limit for a record batch.
     pub max_batch_bytes: usize,
-}
-
-impl Access {
-    /// Describes a caller who is known only by their credentials.
-    #[must_use]
-    pub fn new(cluster_id: &str, caller: Caller) -> Access {
-        let (user, identity) = (caller.key.clone(), caller.key.clone());
-        Access { cluster_id: cluster_id.to_owned(), caller, user, identity, max_batch_bytes: usize::MAX }
-    }
 }
 
 /// The state that all requests share.
@@ -124,20 +108,6 @@ impl RestApi {
             _ => StatusCode::OK,
         };
         Ok((status, Either::Left(self.respond_once(&access, route, request).await?)))
-    }
-
-    /// Like [`RestApi::respond`], but has no streaming mode, and keeps its state for each [`Caller::key`].
-    ///
-    /// # Errors
-    /// Returns the status and message of an error response.
-    pub async fn handle(
-        &self,
-        cluster_id: &str,
-        caller: Caller,
-        route: &Route,
-        request: Request<Incoming>,
-    ) -> Result<String, RestError> {
-        self.respond_once(&Access::new(cluster_id, caller), route, request).await
     }
 
     async fn respond_once(

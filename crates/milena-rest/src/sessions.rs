@@ -105,11 +105,11 @@ impl Session {
         if let Some(cluster) = reuse_client(&mut self.clients.lock(), access) {
             return Ok(cluster);
         }
-        let cluster = Cluster::connect(access.caller.config.clone()).await?;
+        let cluster = Cluster::connect(access.config.clone()).await?;
         let mut clients = self.clients.lock();
         // A concurrent request may have connected first.
         Ok(reuse_client(&mut clients, access).unwrap_or_else(|| {
-            let (identity, credentials) = (access.identity.clone(), access.caller.key.clone());
+            let (identity, credentials) = (access.identity.clone(), access.credentials.clone());
             clients.push_front(Client { identity, credentials, cluster: cluster.clone() });
             clients.truncate(MAX_CLIENTS);
             cluster
@@ -148,9 +148,9 @@ impl Session {
 
 fn reuse_client(clients: &mut VecDeque<Client>, access: &Access) -> Option<Cluster> {
     let client = clients.iter_mut().find(|client| client.identity == access.identity)?;
-    if client.credentials != access.caller.key {
-        client.credentials.clone_from(&access.caller.key);
-        client.cluster = client.cluster.with_credentials(access.caller.config.sasl.clone());
+    if client.credentials != access.credentials {
+        client.credentials.clone_from(&access.credentials);
+        client.cluster = client.cluster.with_credentials(access.config.sasl.clone());
     }
     Some(client.cluster.clone())
 }

@@ -32,8 +32,10 @@ fn with_object<T>(name: &str, content: &[u8], read: impl AsyncFnOnce(Bucket) -> 
 
 /// Checks that a tiered storage manifest round-trips, and that changing it does not panic.
 pub fn manifest(input: &[u8]) {
-    let Ok(mut manifest) = Manifest::decode(input) else { return };
-    assert_eq!(Manifest::decode(&manifest.encode()).as_ref(), Ok(&manifest));
+    let Some(mut manifest) = Manifest::decode_head(input).ok().filter(|head| !head.is_paged()) else {
+        return;
+    };
+    assert_eq!(Manifest::decode_head(&manifest.encode()).as_ref(), Ok(&manifest));
     let place = OriginLocation { url: "s3://memory/origin".to_owned(), topic_id: Uuid::nil() };
     Manifest::borrowed(&manifest, &place, manifest.end_at(5)).refresh_borrowed(&manifest, &place);
     let _ = (manifest.bytes(), manifest.epoch_end(1), manifest.known_objects());
@@ -44,13 +46,13 @@ pub fn manifest(input: &[u8]) {
 /// Decodes the input as a partition's backup history. Checks that reading it at any restore point, adding
 /// restore points and pruning it do not panic, and that the result can be decoded again.
 pub fn history(input: &[u8]) {
-    let Ok(mut history) = History::decode(input) else { return };
+    let Ok(mut history) = History::decode_head(input) else { return };
     let contents = [0, 1, 2, u64::MAX].map(|sequence| history.at(sequence));
     for (sequence, contents) in (3..).zip(&contents) {
-        let _ = history.record(sequence, contents.as_ref());
+        let _ = history.record(sequence, contents.as_ref(), &[History::ALL_OFFSETS]);
     }
     history.prune(&[2, 4]);
-    History::decode(&history.encode()).expect("a history that was written cannot be read");
+    History::decode_head(&history.encode()).expect("a history that was written cannot be read");
 }
 
 /// Reads the input as a page, and as each kind of file that refers to pages.
@@ -195,7 +197,7 @@ pub fn manifests() -> Vec<Vec<u8>> {
 pub fn histories() -> Vec<Vec<u8>> {
     let (mut history, mut manifest) = (History::default(), sample_manifest());
     for sequence in [1, 2] {
-        history.record(sequence, Some(&manifest)).expect("a rising sequence");
+        history.record(sequence, Some(&manifest), &[History::ALL_OFFSETS]).expect("a rising sequence");
         manifest.raise_start(10, 0);
     }
     vec![history.encode()]

@@ -34,8 +34,8 @@ fn seeds_are_valid() {
     assert!(files >= 10, "a log with {files} kinds of files");
     let files = crate::files::split(&of("directory")[0]).len();
     assert!(files >= 14, "a directory with {files} files");
-    assert_eq!(Manifest::decode(&of("manifest")[0]).unwrap().segments.len(), 2);
-    assert_eq!(History::decode(&of("history")[0]).unwrap().at(1).unwrap().segments.len(), 2);
+    assert_eq!(Manifest::decode_head(&of("manifest")[0]).unwrap().segments.len(), 2);
+    assert_eq!(History::decode_head(&of("history")[0]).unwrap().at(1).unwrap().segments.len(), 2);
     assert_eq!(milena_archive::pages::check_page(&of("page")[0]), Ok(()));
     assert_eq!(Manifest::decode_head(&of("page")[1]).unwrap().segment_count(), 3);
     History::decode_head(&of("page")[2]).unwrap();

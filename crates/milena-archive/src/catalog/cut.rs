@@ -37,18 +37,12 @@ pub trait Cluster {
     /// Returns the time in milliseconds since the Unix epoch.
     fn now_ms(&self) -> i64;
     /// Returns whether every broker supports [`Cluster::save_packed`].
-    fn supports_packs(&self) -> bool {
-        false
-    }
+    fn supports_packs(&self) -> bool;
     /// Returns the time in milliseconds for which a fault of one topic fails all attempts, before restore points
     /// except that topic. With `None`, they never do.
-    fn exception_delay_ms(&self) -> Option<u64> {
-        None
-    }
+    fn exception_delay_ms(&self) -> Option<u64>;
     /// Asks a broker to save its records with a [`Packer`](crate::tier::Packer).
-    fn save_packed(&self, _broker: i32, _request: &packs::Request) -> impl Future<Output = packs::Response> {
-        std::future::ready(packs::Response::Failed("packs are not supported".to_owned()))
-    }
+    fn save_packed(&self, broker: i32, request: &packs::Request) -> impl Future<Output = packs::Response>;
 }
 
 /// The cluster metadata that the brokers' responses are checked against while a restore point is taken.

@@ -134,7 +134,7 @@ pub(crate) fn is_needed((since, until): (u64, u64), retained: &[u64]) -> bool {
 
 impl History {
     /// The range that overlaps every segment.
-    pub(crate) const ALL_OFFSETS: Range<i64> = i64::MIN..i64::MAX;
+    pub const ALL_OFFSETS: Range<i64> = i64::MIN..i64::MAX;
 
     /// Reads a partition's `restore-points.json` and the object's version, for a later conditional write. If the
     /// object does not exist, returns an empty history and no version. Loads all pages, so the result has none.
@@ -154,7 +154,7 @@ impl History {
         Ok((History { format, tiered_end: None, loaded: BTreeSet::new(), ..history }, version))
     }
 
-    /// Like [`History::read`], but loads no pages. The head always has the last segment of the newest entry.
+    /// Reads the history without its pages. The head always has the last segment of the newest entry.
     pub(crate) async fn read_head(
         bucket: &Bucket,
         folder: PartitionFolder,
@@ -178,20 +178,7 @@ impl History {
             && !serde_json::from_slice::<Header>(bytes).is_ok_and(|header| header.format > PAGED_FORMAT)
     }
 
-    /// Parses the output of [`History::encode`].
-    ///
-    /// # Errors
-    /// The reason why the bytes are not a valid and complete history.
-    pub fn decode(bytes: &[u8]) -> Result<History, String> {
-        let history = History::decode_head(bytes)?;
-        if history.pages.is_empty() {
-            Ok(history)
-        } else {
-            Err("some of its entries are in pages".to_owned())
-        }
-    }
-
-    /// Like [`History::decode`], but accepts references to pages.
+    /// Parses the output of [`History::encode`], which may refer to pages.
     ///
     /// # Errors
     /// The reason why the bytes are not a valid history.
@@ -372,15 +359,11 @@ impl History {
 
     /// Records that the partition has these `contents` at the restore point numbered `sequence`, and at later
     /// restore points until the next change. `contents` is `None` if the partition has no records to restore.
+    /// Only the segments that overlap `changes` are compared, and their pages must be loaded.
     ///
     /// # Errors
     /// The history already has a change at or after `sequence`. The error is that change's sequence number.
-    pub fn record(&mut self, sequence: u64, contents: Option<&Manifest>) -> Result<(), u64> {
-        self.record_within(sequence, contents, &[History::ALL_OFFSETS])
-    }
-
-    /// Like [`History::record`], but only for the segments that overlap `changes`, whose pages must be loaded.
-    pub(crate) fn record_within(
+    pub fn record(
         &mut self,
         sequence: u64,
         contents: Option<&Manifest>,

@@ -273,21 +273,6 @@ pub async fn find_restore_point(bucket: &Bucket, until_ms: Option<i64>) -> Resul
     })
 }
 
-/// Deletes expired restore points.
-///
-/// # Errors
-/// See [`BucketError`].
-pub async fn delete_expired_restore_points(
-    bucket: &Bucket,
-    now_ms: i64,
-    retention_ms: i64,
-) -> Result<(), BucketError> {
-    for time_ms in expired_restore_points(&list_restore_points(bucket).await?, now_ms, retention_ms, |_| 0) {
-        bucket.delete(&name_of(time_ms)).await?;
-    }
-    Ok(())
-}
-
 /// Returns the times of the restore points to delete. Within the retention period, every restore point of the
 /// last hour is kept. Of each earlier hour, the first restore point with the fewest `incomplete_topics` is kept.
 /// The newest restore point is always kept.

@@ -83,20 +83,11 @@ impl Shortfall {
 }
 
 impl RestorePlan {
-    /// Checks that the bucket has the records of each topic in `catalog`, and notes in this plan which
-    /// records to restore. Lists what cannot be restored exactly in `warnings` and `incomplete`.
+    /// Verifies the plan, and switches to the newest earlier restore point that is complete if objects are
+    /// missing. Keeps a restore point that was requested by its exact time.
     ///
     /// # Errors
     /// The bucket of the cluster to restore from does not respond.
-    pub async fn verify(&mut self, catalog: &Catalog, origin: &Bucket) -> Result<(), BucketError> {
-        self.check(catalog, origin).await.map(drop)
-    }
-
-    /// Like [`RestorePlan::verify`], but switches to the newest earlier restore point that is complete if
-    /// objects are missing. Keeps a restore point that was requested by its exact time.
-    ///
-    /// # Errors
-    /// As [`RestorePlan::verify`].
     pub async fn verify_or_fall_back(
         &mut self,
         catalog: &Catalog,
@@ -104,7 +95,7 @@ impl RestorePlan {
         filter: Filter<'_>,
     ) -> Result<(), BucketError> {
         let requested = self.clone();
-        let missing = self.check(catalog, origin).await?;
+        let missing = self.verify(catalog, origin).await?;
         if missing.is_empty() || requested.until_ms == Some(requested.catalog_ms) {
             return Ok(());
         }
@@ -124,11 +115,17 @@ impl RestorePlan {
         if skipped_ms.saturating_sub(catalog_ms) > HOUR_MS {
             self.incomplete.extend(self.topics.keys().cloned().chain(missing));
         }
-        self.verify(&catalog, origin).await
+        self.verify(&catalog, origin).await.map(drop)
     }
 
-    /// Implements [`RestorePlan::verify`], and returns the topics whose objects are missing.
-    async fn check(&mut self, catalog: &Catalog, origin: &Bucket) -> Result<BTreeSet<String>, BucketError> {
+    /// Checks that the bucket has the records of each topic in `catalog`, and notes in this plan which records to
+    /// restore. Lists what cannot be restored exactly in `warnings` and `incomplete`. Returns the topics whose
+    /// objects are missing.
+    pub(crate) async fn verify(
+        &mut self,
+        catalog: &Catalog,
+        origin: &Bucket,
+    ) -> Result<BTreeSet<String>, BucketError> {
         let consistent = RestorePoint::newest_consistent(origin, Some(self.catalog_ms)).await?;
         let records = consistent.map(|point| point.records).unwrap_or_default();
         let point = RestorePoint { time_ms: self.catalog_ms, catalog: catalog.clone(), records };

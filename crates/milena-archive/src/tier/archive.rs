@@ -147,14 +147,9 @@ pub(super) struct Object {
 }
 
 impl Archive {
-    /// Creates an archive with an empty cache and no rate limits.
-    pub fn new(bucket: Bucket, limits: Limits) -> Arc<Archive> {
-        Archive::with_upload_memory(bucket, limits, usize::MAX)
-    }
-
-    /// Like [`Archive::new`], but concurrent segment uploads share buffers of `upload_bytes`. One upload can
-    /// always run.
-    pub fn with_upload_memory(bucket: Bucket, limits: Limits, upload_bytes: usize) -> Arc<Archive> {
+    /// Creates an archive with an empty cache and no rate limits. Concurrent segment uploads share buffers of
+    /// `upload_bytes`, but one upload can always run.
+    pub fn new(bucket: Bucket, limits: Limits, upload_bytes: usize) -> Arc<Archive> {
         let permits = |count: usize| Semaphore::new(count.clamp(1, Semaphore::MAX_PERMITS));
         Arc::new(Archive {
             bucket,

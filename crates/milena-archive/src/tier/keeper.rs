@@ -62,44 +62,29 @@ pub trait LocalLog: Send + Sync {
     /// Tells the replica that its log has been reconciled with the bucket, which ends its hold.
     fn note_start_known(&self, leader_epoch: i32);
     /// Returns whether the local log may lack records that the bucket has. The replica then serves nobody.
-    fn is_held(&self) -> bool {
-        false
-    }
-    /// Runs `edit` on a held log. If the records change, all of them count as committed. The default
-    /// implementation takes no records from restore points.
+    fn is_held(&self) -> bool;
+    /// Runs `edit` on a held log. If the records change, all of them count as committed.
     ///
     /// # Errors
     /// The error of `edit`, or [`TierError::Changed`] unless the replica is held and leads in `leader_epoch`.
     fn edit_held_log(
         &self,
-        _leader_epoch: i32,
-        _edit: &mut dyn FnMut(&mut Log) -> Result<(), StorageError>,
-    ) -> Result<(), TierError> {
-        Ok(())
-    }
+        leader_epoch: i32,
+        edit: &mut dyn FnMut(&mut Log) -> Result<(), StorageError>,
+    ) -> Result<(), TierError>;
     /// Returns whether compaction may remove records from the local log.
-    fn is_compacted(&self) -> bool {
-        true
-    }
+    fn is_compacted(&self) -> bool;
     /// Returns whether the partition is mirrored from another cluster. Mirroring can move the log start
     /// offset past the manifest's end offset.
-    fn is_mirrored(&self) -> bool {
-        false
-    }
+    fn is_mirrored(&self) -> bool;
     /// Returns the tracker that says whether the partition has records in the bucket, as far as this replica
     /// knows.
-    ///
-    /// The default implementation is for a log without a control plane to store that information. Uploads
-    /// then start at once. If the keeper finds no manifest, it lists the partition's objects to confirm that
-    /// the manifest was not lost.
-    fn remote(&self) -> RemoteTracker {
-        RemoteTracker::without_control_plane()
-    }
+    fn remote(&self) -> RemoteTracker;
     /// Asks the control plane to store `data`, which says whether the partition has records in the bucket.
     /// [`Self::remote`] returns the new state only after it is stored.
-    fn propose_remote(&self, _leader_epoch: i32, _data: RemoteData) {}
-    /// Like [`Self::propose_remote`], for [`RemoteTracker::propose_backed_up`].
-    fn propose_backed_up(&self, _leader_epoch: i32) {}
+    fn propose_remote(&self, leader_epoch: i32, data: RemoteData);
+    /// Asks the control plane to store the state of [`RemoteTracker::propose_backed_up`].
+    fn propose_backed_up(&self, leader_epoch: i32);
 }
 
 /// The leader's task that uploads, expires and compacts one partition's segments in the bucket during one

@@ -66,20 +66,12 @@ pub enum Located {
 }
 
 impl ArchivedLog {
-    /// Locates whole batches, starting with the first that ends after the requested offset.
+    /// Locates whole batches, starting with the first that ends after the requested offset. Also returns whether
+    /// one of them may have no record at or after that offset.
     ///
     /// # Errors
     /// An object is missing or damaged, or the cache cannot be used.
-    pub fn locate(self: &Arc<Self>, manifest: &Manifest, wanted: ReadRequest) -> Result<Located, TierError> {
-        self.locate_with_hint(manifest, wanted).map(|(located, _)| located)
-    }
-
-    /// Like [`ArchivedLog::locate`], and also returns whether one of the batches may have no record at or after
-    /// the requested offset.
-    ///
-    /// # Errors
-    /// Same as [`ArchivedLog::locate`].
-    pub fn locate_with_hint(
+    pub fn locate(
         self: &Arc<Self>,
         manifest: &Manifest,
         wanted: ReadRequest,

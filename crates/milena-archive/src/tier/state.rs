@@ -23,17 +23,9 @@ pub struct RemoteTracker {
     /// Whether an earlier Milena version may have uploaded the partition's records without recording that in
     /// the control plane.
     may_be_legacy: bool,
-    /// Whether the log runs without a control plane. Uploads then start at once, without waiting for a
-    /// [`RemoteState`] to be stored.
-    lacks_control_plane: bool,
 }
 
 impl RemoteTracker {
-    /// Returns a tracker for a log that has no control plane to record whether it has records in the bucket.
-    pub(super) fn without_control_plane() -> RemoteTracker {
-        RemoteTracker { may_be_legacy: true, lacks_control_plane: true, ..RemoteTracker::default() }
-    }
-
     /// Updates the tracker with `published`, the control plane's current value for whether the partition has
     /// records in the bucket. Returns whether the tracked value changed.
     pub fn observe(&mut self, published: Option<RemoteState>) -> bool {
@@ -115,7 +107,7 @@ impl RemoteTracker {
     /// must also have no pending request to change that state, because the change could take effect at any
     /// time.
     pub fn allows_tiering(&self, leader_epoch: i32) -> bool {
-        self.lacks_control_plane || (self.is_present() && self.proposal(leader_epoch).is_none())
+        self.is_present() && self.proposal(leader_epoch).is_none()
     }
 
     /// Returns whether `manifest` lists records that a user has discarded (`remote.log.delete.on.disable`).

@@ -63,8 +63,8 @@ impl Partition {
             }
             let ReadLimits { max_bytes, whole_batch, .. } = limits;
             let wanted = ReadRequest { offset: from.offset, up_to: found.end, max_bytes, whole_batch };
-            let (located, may_have_empty) = watched(|| archived.locate_with_hint(&manifest, wanted))
-                .map_err(|error| self.tier_error(&error))?;
+            let (located, may_have_empty) =
+                watched(|| archived.locate(&manifest, wanted)).map_err(|error| self.tier_error(&error))?;
             match located {
                 Located::Later => return Ok(found),
                 Located::Beyond => from.offset = local_start,

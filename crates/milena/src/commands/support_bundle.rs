@@ -78,7 +78,9 @@ pub async fn run(args: Args, flags: &Connect, out: &mut Out) -> CommandResult {
 
 async fn collect_from_brokers(cluster: &Cluster, bundle: &mut Bundle) -> CommandResult {
     bundle.add_json("kafka/cluster", cluster.overview()).await?;
-    bundle.add_json("kafka/health", cluster.health()).await?;
+    bundle
+        .add_json("kafka/health", async { cluster.diagnose().await.map(|diagnosis| diagnosis.health) })
+        .await?;
     bundle.add_json("kafka/topics", cluster.topics()).await?;
     // Only the list, because a group's details include the records that block it.
     bundle.add_json("kafka/groups", cluster.groups()).await?;

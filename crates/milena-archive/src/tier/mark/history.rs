@@ -53,7 +53,7 @@ impl Mark {
                 break;
             }
             let mut history = found.clone();
-            history.record_within(sequence, contents.as_ref(), &changes).map_err(CutError::Superseded)?;
+            history.record(sequence, contents.as_ref(), &changes).map_err(CutError::Superseded)?;
             if contents.as_ref().is_some_and(|contents| !history.has_current(contents)) {
                 compares_all = true;
                 continue;

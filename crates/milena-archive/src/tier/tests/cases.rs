@@ -213,7 +213,7 @@ async fn chunks_are_read_ahead_once_and_the_cache_stays_within_its_bounds() {
     let archive = &node.archived.archive;
     archive.set_cache_bytes(8 * CHUNK_BYTES as u64);
     let wanted = ReadRequest { offset: 0, up_to: 48, max_bytes: 1, whole_batch: true };
-    while matches!(node.archived.locate(&node.manifest().unwrap(), wanted).unwrap(), Located::Later) {
+    while matches!(node.archived.locate(&node.manifest().unwrap(), wanted).unwrap().0, Located::Later) {
         tokio::task::yield_now().await;
     }
     while archive.cached_bytes() < 4 * CHUNK_BYTES as u64 {

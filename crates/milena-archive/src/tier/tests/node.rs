@@ -90,7 +90,7 @@ impl Node {
         let limits = Limits { copiers: 1, readers: 2, cache_dirs: vec![dir.path().to_owned()] };
         Arc::new(Node {
             log: Mutex::new(Log::create(&dir.path().join("log"), None, Arc::new(config.clone()), 0).unwrap()),
-            archived: ArchivedLog::new(Archive::new(bucket.clone(), limits), FOLDER),
+            archived: ArchivedLog::new(Archive::new(bucket.clone(), limits, usize::MAX), FOLDER),
             epoch: AtomicI32::new(FOLLOWS),
             high_watermark: AtomicI64::new(0),
             remote: Mutex::default(),
@@ -188,7 +188,7 @@ impl Node {
                 (reader.read(offset, max_bytes, up_to, true).unwrap().bytes, aborted)
             } else {
                 let wanted = ReadRequest { offset, up_to, max_bytes, whole_batch: true };
-                match self.archived.locate(&self.manifest().unwrap(), wanted).unwrap() {
+                match self.archived.locate(&self.manifest().unwrap(), wanted).unwrap().0 {
                     Located::Records(slice, aborted) => (slice.read().unwrap().unwrap(), aborted),
                     Located::Beyond => {
                         offset = reader.log_start_offset();
@@ -281,6 +281,14 @@ impl LocalLog for Node {
         let mut log = self.log.lock();
         edit(&mut log).and(log.assign_epoch(leader_epoch)).unwrap();
         Ok(())
+    }
+
+    fn is_compacted(&self) -> bool {
+        true
+    }
+
+    fn is_mirrored(&self) -> bool {
+        false
     }
 
     fn remote(&self) -> RemoteTracker {

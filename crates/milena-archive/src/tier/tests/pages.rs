@@ -299,7 +299,7 @@ async fn year_of_segments_needs_little_memory_and_few_requests_per_lookup() {
                         &head,
                         ReadRequest { offset, up_to: head.end(), max_bytes: 1, whole_batch: true },
                     ) {
-                        Ok(Located::Later) => tokio::task::yield_now().await,
+                        Ok((Located::Later, _)) => tokio::task::yield_now().await,
                         other => break other.unwrap_err(),
                     }
                 },
@@ -326,10 +326,6 @@ async fn slow_partition_keeps_its_format_while_short_and_then_moves_fewer_bytes(
         for name in [FOLDER.manifest(), FOLDER.history()] {
             let bytes = leader.bucket.get(&name).await.unwrap().0;
             assert_eq!(bytes.starts_with(br#"{"format":2,"#), page_entries > 0);
-            assert_eq!(
-                Manifest::decode(&bytes).is_err() && History::decode(&bytes).is_err(),
-                page_entries > 0
-            );
         }
         let (used, listed) = (usage(&leader.bucket), leader.bucket.list("").await.unwrap());
         let pages = listed.iter().filter(|entry| entry.name.ends_with("-page")).count() as u64;

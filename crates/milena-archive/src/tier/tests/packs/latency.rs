@@ -16,7 +16,7 @@ async fn distant_broker(partitions: usize, copiers: usize) -> Broker {
     let (bucket, faults) = Bucket::faulty(0, 0);
     let mut broker = Broker::with_bucket(&bucket, partitions).await;
     let limits = Limits { copiers, ..broker.nodes[0].archived.archive.limits.clone() };
-    let archive = Archive::with_upload_memory(broker.bucket.clone(), limits, DEFAULT_MEMORY);
+    let archive = Archive::new(broker.bucket.clone(), limits, DEFAULT_MEMORY);
     broker.keepers.clear();
     for node in &mut broker.nodes {
         Arc::get_mut(node).unwrap().archived = ArchivedLog::new(archive.clone(), node.archived.folder);

@@ -9,7 +9,7 @@ fn record(history: &mut History, sequence: u64, segments: &[Segment], is_paged: 
     contents.segments = segments.to_vec();
     let end = contents.end();
     let changes = history.changes_at_ends(0..end);
-    history.record_within(sequence, Some(&contents), &changes).unwrap();
+    history.record(sequence, Some(&contents), &changes).unwrap();
     history.tiered_end = is_paged.then_some(end);
     history.split(PageSize::DEFAULT, &[1], Some(sequence));
 }

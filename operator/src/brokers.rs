@@ -9,6 +9,7 @@ mod pods;
 mod reachable;
 mod readiness;
 mod reports;
+mod unsupported;
 mod zones;
 
 #[cfg(test)]
@@ -70,6 +71,8 @@ struct BrokerState {
     renewed: Option<(Instant, Broker)>,
     /// Whether the broker was seen to renew this Lease. Until then, the Lease may come from a backup.
     is_lease_current: bool,
+    /// Whether any version of the broker's Lease has shown a release that this operator supports.
+    was_supported: bool,
     /// The node of the broker's pod.
     node: Option<String>,
     /// The IP address of the broker's pod.
@@ -97,6 +100,7 @@ impl Brokers {
             record.renewed = Some((now, parsed.published.broker.clone()));
             record.reachability.apply_renewal(now);
         }
+        record.was_supported |= parsed.is_supported;
         let was_current = record.is_lease_current;
         record.is_lease_current = record
             .parsed

@@ -16,6 +16,7 @@ use tokio::sync::watch;
 use tokio::task::AbortHandle;
 
 use crate::metrics::Metrics;
+use crate::upgrade_gate::UpgradeGate;
 
 /// Maximum number of open connections. A further connection closes the oldest, so that idle clients cannot
 /// block probes.
@@ -33,6 +34,8 @@ pub struct Endpoints {
     /// Whether the operator's required watches, such as those of KafkaClusters, KafkaTopics, Leases and pods,
     /// have finished their initial lists.
     pub synced: watch::Receiver<bool>,
+    /// Whether unsupported brokers keep this replica from starting.
+    pub gate: watch::Receiver<UpgradeGate>,
     /// The metrics served at `/metrics`.
     pub metrics: Metrics,
 }
@@ -123,8 +126,11 @@ fn route(method: &Method, path: &str, endpoints: &Endpoints) -> (StatusCode, &'s
     }
     match path {
         "/livez" => (StatusCode::OK, TEXT, "ok\n".to_owned()),
-        "/readyz" if *endpoints.synced.borrow() => (StatusCode::OK, TEXT, "ok\n".to_owned()),
-        "/readyz" => (StatusCode::SERVICE_UNAVAILABLE, TEXT, "the caches are not synced yet\n".to_owned()),
+        "/readyz" => match &*endpoints.gate.borrow() {
+            UpgradeGate::Open if *endpoints.synced.borrow() => (StatusCode::OK, TEXT, "ok\n".to_owned()),
+            UpgradeGate::Closed(message) => (StatusCode::SERVICE_UNAVAILABLE, TEXT, format!("{message}\n")),
+            _ => (StatusCode::SERVICE_UNAVAILABLE, TEXT, "the caches are not synced yet\n".to_owned()),
+        },
         "/metrics" => match endpoints.metrics.encode() {
             Ok(text) => (StatusCode::OK, OPEN_METRICS, text),
             Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, TEXT, format!("{error}\n")),
@@ -143,6 +149,11 @@ mod tests {
 
     use super::*;
 
+    fn ready() -> Endpoints {
+        let (synced, gate) = (watch::channel(true).1, watch::channel(UpgradeGate::Open).1);
+        Endpoints { synced, gate, metrics: Metrics::default() }
+    }
+
     async fn get(address: SocketAddr, path: &str) -> String {
         let mut stream = TcpStream::connect(address).await.unwrap();
         let request = format!("GET {path} HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n");
@@ -155,7 +166,7 @@ mod tests {
     #[tokio::test]
     async fn ready_only_once_synced() {
         let (synced, receiver) = watch::channel(false);
-        let endpoints = Endpoints { synced: receiver, metrics: Metrics::default() };
+        let endpoints = Endpoints { synced: receiver, ..ready() };
         let address = serve("127.0.0.1:0".parse().unwrap(), endpoints).await.unwrap();
         assert!(get(address, "/livez").await.starts_with("HTTP/1.1 200"));
         assert!(get(address, "/readyz").await.starts_with("HTTP/1.1 503"));
@@ -167,7 +178,7 @@ mod tests {
 
     #[tokio::test]
     async fn wildcard_address_listens_on_both_families() {
-        let endpoints = Endpoints { synced: watch::channel(true).1, metrics: Metrics::default() };
+        let endpoints = ready();
         let port = serve("[::]:0".parse().unwrap(), endpoints).await.unwrap().port();
         assert!(get((Ipv4Addr::LOCALHOST, port).into(), "/readyz").await.starts_with("HTTP/1.1 200"));
         if TcpListener::bind((Ipv6Addr::LOCALHOST, 0)).await.is_ok() {
@@ -177,7 +188,7 @@ mod tests {
 
     #[tokio::test]
     async fn idle_connections_do_not_block_probes() {
-        let endpoints = Endpoints { synced: watch::channel(true).1, metrics: Metrics::default() };
+        let endpoints = ready();
         let address = serve("127.0.0.1:0".parse().unwrap(), endpoints).await.unwrap();
         let mut silent = Vec::new();
         for _ in 0..2 * MAX_CONNECTIONS {

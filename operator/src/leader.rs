@@ -27,6 +27,7 @@ use crate::context::Context;
 use crate::error::Error;
 use crate::logging;
 use crate::metrics::Metrics;
+use crate::upgrade_gate::UpgradeGate;
 use claim::{Claim, ObservedLease};
 use latency::Latency;
 
@@ -52,6 +53,8 @@ pub struct Candidate {
     name: String,
     identity: String,
     watches_all: bool,
+    /// Until this gate opens, the replica only reads the Lease.
+    gate: watch::Receiver<UpgradeGate>,
     /// Whether this replica holds the Lease, sent after every response from the API server.
     holds_lease: watch::Sender<bool>,
     /// The Lease as this process last wrote it.
@@ -68,7 +71,12 @@ pub struct Candidate {
 
 impl Candidate {
     /// Creates a candidate that reports through `leader` whether this replica is the leader.
-    pub fn new(context: &Context, identity: String, leader: watch::Sender<bool>) -> Self {
+    pub fn new(
+        context: &Context,
+        identity: String,
+        gate: watch::Receiver<UpgradeGate>,
+        leader: watch::Sender<bool>,
+    ) -> Self {
         let (namespace, name) = context.lease.clone();
         let (holds_lease, found) = watch::channel(false);
         tokio::spawn(track_leadership(found, leader, identity.clone(), context.metrics.clone()));
@@ -77,6 +85,7 @@ impl Candidate {
             name,
             identity,
             watches_all: context.scope == Scope::All,
+            gate,
             holds_lease,
             held: None,
             seen: None,
@@ -97,6 +106,7 @@ impl Candidate {
             let now = Instant::now();
             tokio::select! {
                 _ = ticks.tick() => {}
+                Ok(()) = self.gate.changed() => {}
                 () = sleep_until(free_at.unwrap_or(now)), if free_at.is_some_and(|at| at > now) => {}
                 () = stopped(&mut stop, Duration::ZERO) => break,
             }
@@ -159,7 +169,7 @@ impl Candidate {
         first_response: &'a OnceLock<Instant>,
     ) -> impl Future<Output = Error> + use<'a> {
         let (api, name, identity) = (self.api.clone(), self.name.clone(), self.identity.clone());
-        let (holds_lease, known) = (self.holds_lease.clone(), self.version);
+        let (holds_lease, known, may_lead) = (self.holds_lease.clone(), self.version, self.may_lead());
         async move {
             sleep(PERIOD / 2).await;
             loop {
@@ -170,10 +180,14 @@ impl Candidate {
                 first_response.get_or_init(Instant::now);
                 let lease = lease.filter(|lease| version(lease).is_none_or(|version| version >= known));
                 let holder = lease.and_then(|lease| lease.spec?.holder_identity);
-                holds_lease.send_replace(holder.as_ref() == Some(&identity));
+                holds_lease.send_replace(may_lead && holder.as_ref() == Some(&identity));
                 sleep(PERIOD).await;
             }
         }
+    }
+
+    fn may_lead(&self) -> bool {
+        *self.gate.borrow() == UpgradeGate::Open
     }
 
     /// Acquires or renews the Lease. Returns whether this replica holds it.
@@ -186,7 +200,7 @@ impl Candidate {
             }
         }
         let Some(lease) = with_timeout(self.api.get_opt(&self.name)).await? else {
-            return self.create().await;
+            return if self.may_lead() { self.create().await } else { Ok(false) };
         };
         if self.is_behind(&lease) {
             return Ok(false);
@@ -205,7 +219,7 @@ impl Candidate {
             Claim::Take => (Some(true), None),
         };
         self.seen = seen;
-        let Some(new_holder) = new_holder else { return Ok(false) };
+        let Some(new_holder) = new_holder.filter(|_| self.may_lead()) else { return Ok(false) };
         match self.replace(lease, new_holder).await {
             Ok(()) => Ok(true),
             Err(Error::Conflict | Error::NotFound) => Ok(false),

@@ -42,6 +42,7 @@ mod schemas;
 mod secrets;
 mod startup;
 mod state;
+mod upgrade_gate;
 mod upgrade_slots;
 mod users;
 mod watch;
@@ -58,6 +59,7 @@ use api::MANAGER;
 use args::Args;
 use context::Context;
 use metrics::Metrics;
+use upgrade_gate::UpgradeGate;
 
 /// Runs on two threads, which is enough because the operator mostly waits for the API server.
 #[tokio::main(worker_threads = 2)]
@@ -108,11 +110,13 @@ async fn run(args: Args) -> Result<ExitReason, Box<dyn std::error::Error>> {
     let (synced, synced_seen) = channel::channel(false);
     let (users_synced, users_synced_seen) = channel::channel(false);
     let (mirrors_synced, mirrors_synced_seen) = channel::channel(false);
+    let (gate, gate_seen) = channel::channel(UpgradeGate::Unchecked);
     let (holder, holds) = channel::channel(false);
     let (leader, leader_seen) = channel::channel(false);
     let (ended, mut has_ended) = channel::channel(false);
     let (stop, stopped) = channel::channel(false);
-    let pages = http::Endpoints { synced: synced_seen.clone(), metrics: metrics.clone() };
+    let pages =
+        http::Endpoints { synced: synced_seen.clone(), gate: gate_seen.clone(), metrics: metrics.clone() };
     let address = http::serve(args.http_listen, pages)
         .await
         .map_err(|error| format!("--http-listen {}: {error}", args.http_listen))?;
@@ -142,14 +146,14 @@ async fn run(args: Args) -> Result<ExitReason, Box<dyn std::error::Error>> {
     if let Some(release) = args.adopt_definitions {
         tokio::spawn(installation::adopt_crds(client.clone(), args.lease_namespace, release));
     }
-    let clusters = startup::start(&context, synced, users_synced, mirrors_synced, &ended);
+    let clusters = startup::start(&context, synced, users_synced, mirrors_synced, gate, &ended);
     if let Some(address) = args.external_metrics_listen {
         scaling::serve(address, args.pod_ip, &context, clusters)
             .await
             .map_err(|error| format!("--external-metrics-listen {address}: {error}"))?;
     }
     tokio::spawn(backup::lead_after_restore(client.clone(), context.scope.clone(), holds, leader));
-    let candidate = leader::Candidate::new(&context, args.identity, holder);
+    let candidate = leader::Candidate::new(&context, args.identity, gate_seen, holder);
     let mut candidate = tokio::spawn(candidate.run(stopped));
 
     tokio::select! {

@@ -32,6 +32,7 @@ use crate::mirrors;
 use crate::partitions;
 use crate::secrets::{Component, rbac};
 use crate::state::{Clusters, cluster_label};
+use crate::upgrade_gate::{self, UpgradeGate};
 use crate::users;
 use crate::watch::{Change, Watch, deliver};
 
@@ -41,11 +42,14 @@ use crate::watch::{Change, Watch, deliver};
 /// - `users_synced` when the initial list of KafkaUsers is complete
 /// - `mirrors_synced` when the initial list of KafkaMirrors is complete
 /// - `ended` if a watched CRD is deleted
+///
+/// Also starts the check that opens `gate`.
 pub fn start(
     context: &Context,
     synced: Sender<bool>,
     users_synced: Sender<bool>,
     mirrors_synced: Sender<bool>,
+    gate: Sender<UpgradeGate>,
     ended: &Sender<bool>,
 ) -> Arc<Clusters> {
     let (claimed, clock) = (NamespaceClaims::claim(context), Clock::start());
@@ -92,7 +96,11 @@ pub fn start(
     // Only watch the Leases and pods of brokers.
     let brokers = Config::default().labels(names::CLUSTER);
     let into = Arc::clone(&clusters);
-    starter.add(scope.apis(client), "leases", &brokers, cluster_label, move |change| into.lease(change));
+    let (leases_listed, leases_listed_seen) = tokio::sync::watch::channel(false);
+    let leases = Starter { lists: Arc::new(starter.lists.subgroup(leases_listed)), ..starter };
+    leases.add(scope.apis(client), "leases", &brokers, cluster_label, move |change| into.lease(change));
+    leases.lists.done();
+    tokio::spawn(upgrade_gate::run(Arc::clone(&clusters), leases_listed_seen, context.synced.clone(), gate));
     let into = Arc::clone(&clusters);
     starter.add(scope.apis(client), "pods", &brokers, cluster_label, move |change| into.pod(change));
 
@@ -107,8 +115,8 @@ pub fn start(
     clusters
 }
 
-/// Starts the watches that Milena's first release did not have, such as the KafkaUser watch. They are
-/// optional: the operator keeps working if they fail because the installed RBAC roles or CRDs are too old.
+/// Starts the optional watches, such as the KafkaUser watch. The operator keeps working if they fail because
+/// its RBAC roles or CRDs are incomplete.
 fn start_optional_watches(
     context: &Context,
     clusters: &Arc<Clusters>,
@@ -246,13 +254,21 @@ impl Starter<'_> {
 struct PendingLists {
     missing: AtomicUsize,
     synced: Sender<bool>,
+    /// The counter in which these lists count as one.
+    parent: Option<Arc<PendingLists>>,
 }
 
 impl PendingLists {
     /// Creates the counter at 1, so that it cannot reach 0 while watches are still being started. The caller
     /// subtracts that 1 after it has started all watches.
     fn new(synced: Sender<bool>) -> Self {
-        Self { missing: AtomicUsize::new(1), synced }
+        Self { missing: AtomicUsize::new(1), synced, parent: None }
+    }
+
+    /// Creates a counter for some of the lists, which sets its own flag when they are complete.
+    fn subgroup(self: &Arc<Self>, synced: Sender<bool>) -> Self {
+        self.add();
+        Self { parent: Some(Arc::clone(self)), ..Self::new(synced) }
     }
 
     fn add(&self) {
@@ -261,7 +277,10 @@ impl PendingLists {
 
     fn done(&self) {
         if self.missing.fetch_sub(1, Ordering::SeqCst) == 1 {
-            tracing::info!("caches are synced");
+            match &self.parent {
+                Some(parent) => parent.done(),
+                None => tracing::info!("caches are synced"),
+            }
             self.synced.send_replace(true);
         }
     }

@@ -219,7 +219,8 @@ pub struct Clusters {
     /// reconciled.
     pub user_queue: Arc<Cache<ClusterKey>>,
     handles: Mutex<HashMap<ObjectName, Arc<Handle>>>,
-    clock: Clock,
+    /// The clock that measures Lease expiry.
+    pub clock: Clock,
     begin: Box<dyn Fn(Arc<Handle>) + Send + Sync>,
 }
 
@@ -252,6 +253,11 @@ impl Clusters {
     /// Returns a cluster's handle, if it has any cached state.
     pub fn find(&self, name: &ObjectName) -> Option<Arc<Handle>> {
         self.handles.lock().unwrap_or_else(PoisonError::into_inner).get(name).cloned()
+    }
+
+    /// Returns the handles of all clusters that have any cached state.
+    pub fn handles(&self) -> Vec<Arc<Handle>> {
+        self.handles.lock().unwrap_or_else(PoisonError::into_inner).values().cloned().collect()
     }
 
     /// Returns the namespaces in which a cluster has any cached state, including the Secrets of a deleted cluster.

@@ -113,6 +113,20 @@ fn requires_kubernetes_1_31_with_any_suffix() {
     assert!(helm.template(&["--kube-version", "v1.30.9-eks-1"]).unwrap_err().contains("kubeVersion"));
 }
 
+/// The default rolling update removes no more than a quarter of the replicas while the new ones are unready.
+#[test]
+fn unready_operator_neither_replaces_its_predecessor_nor_restarts() {
+    let Some(helm) = Helm::find() else { return };
+    let spec = &helm.object("Deployment", "operator.replicas=1").unwrap()["spec"];
+    assert_eq!(spec["strategy"], Value::Null);
+    let container = &spec["template"]["spec"]["containers"][0];
+    for (probe, path) in
+        [("readinessProbe", "/readyz"), ("livenessProbe", "/livez"), ("startupProbe", "/livez")]
+    {
+        assert_eq!(container[probe]["httpGet"]["path"], path);
+    }
+}
+
 #[test]
 fn name_overrides_keep_the_selector() {
     let Some(helm) = Helm::find() else { return };

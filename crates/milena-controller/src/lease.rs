@@ -210,6 +210,12 @@ impl Leases {
         self.seen.get(&broker).is_some_and(|seen| seen.gone.is_some())
     }
 
+    /// Returns the time of the broker's last Lease renewal or probe response, or `None` if it has exited.
+    #[must_use]
+    pub fn last_sign_of_life(&self, broker: i32) -> Option<Instant> {
+        self.seen.get(&broker).filter(|seen| seen.gone.is_none()).map(|seen| seen.since)
+    }
+
     /// Returns the broker epoch in the Lease.
     #[must_use]
     pub fn epoch(&self, broker: i32) -> Option<i64> {

@@ -28,6 +28,8 @@ pub struct ParsedLease {
     /// The state that the broker publishes in the Lease. A change to any of these fields triggers a
     /// reconcile.
     pub published: PublishedState,
+    /// Whether the broker's release is one that this operator supports. The oldest one introduced the ISR relay.
+    pub is_supported: bool,
     /// The Lease's resourceVersion.
     pub version: String,
     /// Lease duration.
@@ -145,6 +147,7 @@ pub fn read(cluster: &str, lease: &Lease) -> Option<(i32, ParsedLease)> {
     let bytes_to_send = note(names::BYTES_TO_SEND).and_then(|text| text.parse().ok());
     let parsed = ParsedLease {
         published,
+        is_supported: internal.is_some() && has_feature("milena.isr.relay.version"),
         version: lease.resource_version().unwrap_or_default(),
         duration: seconds.map_or(DEFAULT_DURATION, Duration::from_secs),
         renew_time: spec.renew_time.as_ref().map(|time| time.0.to_string()).unwrap_or_default(),

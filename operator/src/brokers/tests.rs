@@ -438,7 +438,7 @@ fn late_response_restores_no_old_epoch_or_deleted_lease() {
 
 /// Returns the KafkaPartitions object `demo-members`, whose annotations register the brokers' addresses and
 /// keys.
-fn members(annotations: &[(&str, &str)]) -> KafkaPartitions {
+pub fn members(annotations: &[(&str, &str)]) -> KafkaPartitions {
     let annotations: BTreeMap<_, _> = annotations.iter().copied().collect();
     let metadata = json!({ "name": "demo-members", "annotations": annotations });
     serde_json::from_value(json!({
@@ -447,7 +447,7 @@ fn members(annotations: &[(&str, &str)]) -> KafkaPartitions {
     .unwrap()
 }
 
-fn pod_at(address: &str) -> Pod {
+pub fn pod_at(address: &str) -> Pod {
     let mut pod = pod(0, json!({ "running": {} }));
     pod.spec.get_or_insert_default().service_account_name = Some("demo-broker".to_owned());
     pod.status.get_or_insert_default().pod_ip = Some(address.to_owned());

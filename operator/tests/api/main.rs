@@ -20,6 +20,7 @@ mod restore;
 mod scale;
 mod schemas;
 mod shutdown;
+mod upgrade_gate;
 mod users;
 mod zones;
 

@@ -13,12 +13,12 @@ use milena_cluster_protocol::{
     Request,
     disk_topics::{self, DiskTopic},
     known_states::{self, PartitionRequest},
-    log_ends::{self, Deletion, Deletions},
+    log_ends::{self, Deletion},
     mirrors,
 };
 use milena_crds::{
     mirror::{MirrorReport, Phase},
-    partition::{PartitionKey, RememberedState, Report},
+    partition::{PartitionKey, RememberedState},
 };
 use milena_node::node::Node;
 use milena_replicas::View;
@@ -35,7 +35,7 @@ use crate::{
 pub fn respond(broker: &Broker, question: &Request) -> Vec<u8> {
     let (node, id) = (&broker.node, broker.node.id);
     match question {
-        Request::LogEnds(question) => respond_with_log_ends(node, question, &Deletions::new()),
+        Request::LogEnds(question) => log_ends(node, question.partitions.clone()).encode(),
         Request::KnownStates(question) => {
             let (partitions, generation) = (known_states(node, &question.partitions), generation(&node.dirs));
             known_states::Response { broker: id, generation, partitions }.encode()
@@ -48,12 +48,6 @@ pub fn respond(broker: &Broker, question: &Request) -> Vec<u8> {
         Request::Usage(_) => block_in_place(|| usage::measure(node)).encode(),
         Request::Mirrors(_) => mirrors::Response { broker: id, mirrors: mirror_reports(broker) }.encode(),
     }
-}
-
-/// Applies the deletions, and returns the encoded log end offsets.
-pub fn respond_with_log_ends(node: &Node, request: &log_ends::Request, deletions: &Deletions) -> Vec<u8> {
-    let (reports, histories) = log_ends(node, &request.partitions, deletions);
-    log_ends::Response { broker: node.id, reports }.encode_with_histories(&histories)
 }
 
 /// Returns this broker's report for each mirror.
@@ -72,42 +66,42 @@ pub fn mirror_reports(broker: &Broker) -> Vec<MirrorReport> {
 }
 
 /// Reports log end offsets and histories, which the operator compares if no live replica is known to
-/// have every committed record. `requested` maps each partition to the leader epoch that the election is for.
+/// have every committed record. Applies the missed deletions first.
 ///
 /// A partition is reported only if its log is open on this broker, it has no leader, and this broker has seen
 /// the requested leader epoch or a later one. After reporting, the replica rejects all leader epochs up to
 /// the requested epoch.
 pub fn log_ends(
     node: &Node,
-    requested: &BTreeMap<PartitionKey, i32>,
-    deletions: &Deletions,
-) -> (BTreeMap<PartitionKey, Report>, log_ends::Histories) {
+    requested: impl IntoIterator<Item = (PartitionKey, log_ends::PartitionRequest)>,
+) -> log_ends::Response {
     let view = node.view();
     if view.image.unkept {
         // Report nothing while the latest metadata is not saved on disk. A replica that reports its log end
         // offset promises to reject older leader epochs. The broker relies on the saved metadata to keep that
         // promise after a restart.
-        return Default::default();
+        return log_ends::Response { broker: node.id, reports: BTreeMap::new() };
     }
-    let report = |(key, epoch): (&PartitionKey, &i32)| {
+    let report = |(key, request): (PartitionKey, log_ends::PartitionRequest)| {
         let partition = view.hosted.partition(key.topic_id, key.partition)?;
-        let missed = deletions.get(key).copied();
+        let (epoch, missed) = (request.leader_epoch, request.missed_deletion);
         if let Some(missed) = missed
-            && !partition.apply_missed_deletion(*epoch, missed.leader_epoch, missed.offset)
+            && !partition.apply_missed_deletion(epoch, missed.leader_epoch, missed.offset)
         {
             return None;
         }
-        let report = partition.report(*epoch)?;
+        let report = partition.report(epoch)?;
         info!(
             broker = node.id, partition = %partition.name(), last_epoch = report.last_epoch, end = report.log_end,
             "reported the log end offset for an election"
         );
         let epochs = partition.reader().epochs().iter().map(|it| (it.epoch, it.start_offset)).collect();
-        let own = partition.last_deletion().map(|(leader_epoch, offset)| Deletion::new(leader_epoch, offset));
+        let own = partition.last_deletion().map(|(leader_epoch, offset)| Deletion { leader_epoch, offset });
         let history = log_ends::History::new(partition.high_watermark(), epochs);
-        Some(((*key, report), (*key, history.with_deletion(own.max(missed).unwrap_or_default()))))
+        let history = history.with_deletion(own.max(missed).unwrap_or_default());
+        Some((key, log_ends::Report { position: report, history }))
     };
-    requested.iter().filter_map(report).unzip()
+    log_ends::Response { broker: node.id, reports: requested.into_iter().filter_map(report).collect() }
 }
 
 /// Returns the topics that this broker does not serve although it knows of them, either from logs on its

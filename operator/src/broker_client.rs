@@ -20,7 +20,7 @@ use milena_cluster_protocol::{
 use milena_controller::mirrors::Reports;
 use milena_crds::mirror::MirrorReport;
 use milena_crds::partition::PartitionKey;
-use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
+use tokio::io::AsyncWriteExt as _;
 use tokio::time::{sleep, timeout};
 
 use crate::brokers::Process;
@@ -49,11 +49,8 @@ pub struct BrokerClient {
 /// The information that the controller needs from one broker.
 #[derive(Clone, Debug, Default)]
 struct PendingRequests {
-    /// Partitions whose log end offset is needed for an election, each with the highest leader epoch
-    /// that the broker must reject from now on.
-    log_ends: Vec<(PartitionKey, i32)>,
-    /// Deletions that the broker must apply to these partitions first.
-    deletions: log_ends::Deletions,
+    /// Partitions whose log end offset is needed for an election.
+    log_ends: Vec<(PartitionKey, log_ends::PartitionRequest)>,
     /// Whether to list the topics in the broker's log directories that it does not serve.
     disk_topics: bool,
     /// Partitions whose last known state is needed.
@@ -65,9 +62,7 @@ struct PendingRequests {
 fn pending_requests(state: &State) -> BTreeMap<i32, PendingRequests> {
     let mut wanted: BTreeMap<i32, PendingRequests> = BTreeMap::new();
     for (broker, logs) in state.controller.wanted_log_ends() {
-        let pending = wanted.entry(broker).or_default();
-        pending.log_ends = logs;
-        pending.deletions = state.controller.missed_deletions(broker);
+        wanted.entry(broker).or_default().log_ends = logs;
     }
     for broker in state.controller.wanted_disk_topics() {
         wanted.entry(broker).or_default().disk_topics = true;
@@ -143,8 +138,8 @@ impl BrokerClient {
     }
 
     fn broker(&self, id: i32, process: &Process) -> Option<Broker> {
-        let (identity, endpoint) = (self.identity.clone(), process.internal);
-        Some(Broker { id, address: process.address()?, identity, endpoint })
+        let (address, endpoint) = process.target()?;
+        Some(Broker { id, address, identity: self.identity.clone(), endpoint })
     }
 }
 
@@ -153,9 +148,7 @@ struct Broker {
     id: i32,
     address: SocketAddr,
     identity: Identity,
-    /// The broker's internal port and public key. None for brokers that run Milena's first version, which
-    /// does not authenticate internal requests.
-    endpoint: Option<Endpoint>,
+    endpoint: Endpoint,
 }
 
 impl Broker {
@@ -163,11 +156,12 @@ impl Broker {
     async fn send_all(&self, handle: &Handle, wanted: PendingRequests) {
         for some in wanted.log_ends.chunks(log_ends::MAX_PARTITIONS) {
             let request = log_ends::Request { partitions: some.iter().copied().collect() };
-            let decode = log_ends::Response::decode_with_histories;
-            let request = request.encode_with_deletions(&wanted.deletions);
-            let response = self.send(&request, decode, |(response, _)| response.broker).await;
-            self.apply_response(handle, response, |state, (response, histories)| {
-                state.controller.apply_log_positions(self.id, response.reports, &histories);
+            let response =
+                self.send(&request.encode(), log_ends::Response::decode, |response| response.broker).await;
+            self.apply_response(handle, response, |state, response| {
+                for (key, report) in response.reports {
+                    state.controller.apply_log_end(self.id, key, report);
+                }
             });
         }
         if wanted.disk_topics {
@@ -264,25 +258,12 @@ impl Broker {
 
     /// Sends a request frame and returns the response frame, which may have at most `limit` bytes.
     async fn exchange(&self, request: &[u8], limit: usize) -> io::Result<Vec<u8>> {
-        let ProbeOutcome::Connected(mut stream) = probe(self.address).await else {
+        let ProbeOutcome::Connected(stream) = probe(self.address).await else {
             return Err(io::ErrorKind::NotConnected.into());
         };
-        match self.endpoint {
-            Some(endpoint) => {
-                round_trip(&mut self.identity.authenticate(stream, self.id, endpoint).await?, request, limit)
-                    .await
-            }
-            None => round_trip(&mut stream, request, limit).await,
-        }
+        let mut stream = self.identity.authenticate(stream, self.id, self.endpoint).await?;
+        stream.write_all(request).await?;
+        stream.flush().await?;
+        read_frame(&mut stream, limit).await
     }
-}
-
-async fn round_trip(
-    stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
-    request: &[u8],
-    limit: usize,
-) -> io::Result<Vec<u8>> {
-    stream.write_all(request).await?;
-    stream.flush().await?;
-    read_frame(stream, limit).await
 }

@@ -54,10 +54,6 @@ pub struct Brokers {
     /// Whether the operator and all brokers have registered in the membership object, which lists their
     /// public keys and addresses. From then on, keys and addresses in Leases are not trusted.
     are_members_known: bool,
-    /// Number of times that the `Members` condition has disappeared from the KafkaCluster's status. This
-    /// reveals that an operator of version 0.1.0 is also running, because that version removes the condition
-    /// whenever it writes the status.
-    pub members_condition_removals: u32,
     /// Brokers with an open, authenticated connection.
     connected: ConnectedBrokers,
 }

@@ -55,8 +55,7 @@ pub struct Context {
     pub leader: watch::Receiver<bool>,
     /// Whether the initial lists of the core watches are complete.
     pub synced: watch::Receiver<bool>,
-    /// Whether the initial list of KafkaUsers is complete. It may stay false if the operator still has the
-    /// RBAC roles of an earlier version, which do not allow reading KafkaUsers.
+    /// Whether the initial list of KafkaUsers is complete. It stays false if the operator may not read them.
     pub users_synced: watch::Receiver<bool>,
     /// Whether the initial list of KafkaMirrors is complete. Their CRD may be missing.
     pub mirrors_synced: watch::Receiver<bool>,

@@ -6,7 +6,6 @@
 
 mod claim;
 mod latency;
-mod legacy_operator;
 mod namespaces;
 
 use std::sync::OnceLock;

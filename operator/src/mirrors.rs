@@ -221,9 +221,7 @@ impl Task<'_> {
             let state = self.handle.state();
             (state.brokers.processes(), state.brokers.evaluate(self.clock.now()))
         };
-        let responses = |id: &i32| {
-            brokers.get(id).is_some_and(|one| one.follows_mirrors && one.liveness != Liveness::Dead)
-        };
+        let responses = |id: &i32| brokers.get(id).is_some_and(|one| one.liveness != Liveness::Dead);
         processes.retain(|id, _| responses(id));
         self.reports = self.broker_client.mirror_reports(&processes).await;
     }

@@ -156,11 +156,10 @@ impl Reconciler for SchemasReconciler {
             }
             self.context.may_write()?;
             let mut registration = Registration::new(object);
-            let brokers =
-                handle.as_deref().map_or_else(|| Ok(Vec::new()), |handle| self.find_brokers(handle));
-            let (outcome, was_sent) = match (refusals.remove(&name_of(object)), brokers) {
-                (Some(refusal), _) | (None, Err(refusal)) => (refusal, false),
-                (None, Ok(brokers)) => (self.register(&mut registration, brokers).await, true),
+            let brokers = handle.as_deref().map(|handle| self.find_brokers(handle)).unwrap_or_default();
+            let (outcome, was_sent) = match refusals.remove(&name_of(object)) {
+                Some(refusal) => (refusal, false),
+                None => (self.register(&mut registration, brokers).await, true),
             };
             if matches!(outcome, Outcome::Registered { is_new: true, .. }) {
                 let subject = object.subject();
@@ -293,16 +292,12 @@ impl SchemasReconciler {
         refusals
     }
 
-    /// Returns the brokers that can handle registry requests, or an error if all brokers are too old.
-    fn find_brokers(&self, handle: &Handle) -> Result<Vec<(i32, Process)>, Outcome> {
+    /// Returns the brokers that are not known to be dead.
+    fn find_brokers(&self, handle: &Handle) -> Vec<(i32, Process)> {
         let state = handle.state();
         let (processes, brokers) = (state.brokers.processes(), state.brokers.evaluate(self.clock.now()));
-        if !processes.is_empty() && !processes.values().any(|process| process.serves_schemas) {
-            let message = "the brokers run a version of Milena that has no schema registry: upgrade them";
-            return Err(Outcome::refused(Reason::BrokersTooOld.as_str(), message.to_owned()));
-        }
         let lives = |id: &i32| brokers.get(id).is_some_and(|broker| broker.liveness != Liveness::Dead);
-        Ok(processes.into_iter().filter(|(id, process)| process.serves_schemas && lives(id)).collect())
+        processes.into_iter().filter(|(id, _)| lives(id)).collect()
     }
 
     /// Runs a registration to completion. If a broker does not respond, tries the next broker.

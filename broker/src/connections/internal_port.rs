@@ -7,9 +7,7 @@ use std::{io, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use milena_archive_io::{answer_restore_point, save_packed};
-use milena_cluster_protocol::{
-    Member, Request, isr_changes, lag, log_ends, packs, repair, restore_points, schemas,
-};
+use milena_cluster_protocol::{Member, Request, isr_changes, lag, packs, repair, restore_points, schemas};
 use milena_coordinators_io::handle_lag_request;
 use milena_net::{Connection, ConnectionLimits, Connections, FairShare, LazyTimer, Listener, Slot};
 use milena_node::{
@@ -231,11 +229,7 @@ async fn handle_registry_request(
 
 async fn handle_operator_request(connection: &Connection, frame: &[u8], broker: &Broker) -> io::Result<()> {
     let question = Request::decode(frame).ok_or_else(|| invalid("unknown request from the operator"))?;
-    // Only this authenticated port accepts deletions.
-    let response = match log_ends::Request::decode_with_deletions(frame) {
-        Ok((request, deletions)) => reports::respond_with_log_ends(&broker.node, &request, &deletions),
-        Err(_) => reports::respond(broker, &question.map_err(invalid)?),
-    };
+    let response = reports::respond(broker, &question.map_err(invalid)?);
     connection.write_all(&mut [io::IoSlice::new(&response)]).await
 }
 

@@ -92,8 +92,7 @@ impl Scene {
         self.set_conditions(json!([condition])).await;
     }
 
-    /// Removes the `Members` condition from the KafkaCluster's status, to simulate an earlier operator
-    /// release, which does not write it.
+    /// Removes the `Members` condition from the KafkaCluster's status.
     async fn clear_members_condition(&self) {
         self.set_conditions(json!([])).await;
     }

@@ -45,14 +45,13 @@ impl Scene {
         (Kubernetes::start(place, GENERATION, &dirs, names::INTERNAL_PORT, access).await.unwrap(), dirs)
     }
 
-    /// Sets or clears the `Members` condition in the KafkaCluster's status. Clearing it simulates an operator
-    /// of version 0.1.0, which does not write that condition.
-    async fn set_members_condition(&self, are_known: bool) {
+    /// Sets the `Members` condition in the KafkaCluster's status.
+    async fn set_members_condition(&self) {
         let condition = json!({
             "type": members::CONDITION, "status": "True", "reason": "Known", "message": "",
             "lastTransitionTime": "2026-01-01T00:00:00Z",
         });
-        let status = json!({ "status": { "conditions": Vec::from_iter(are_known.then_some(condition)) } });
+        let status = json!({ "status": { "conditions": [condition] } });
         self.api::<KafkaCluster>()
             .patch_status("demo", &PatchParams::default(), &Patch::Merge(status))
             .await
@@ -104,7 +103,7 @@ async fn brokers_watch_lease_changes_but_not_renewals() {
     let spec = KafkaPartitionsSpec { cluster: "demo".into(), ..KafkaPartitionsSpec::default() };
     let object = KafkaPartitions::new(&members::object_name("demo"), spec);
     scene.api::<KafkaPartitions>().create(&PostParams::default(), &object).await.unwrap();
-    scene.set_members_condition(true).await;
+    scene.set_members_condition().await;
     let mut brokers = join_all((1..count).map(|id| scene.start_control_plane(id))).await;
     wait_for("renewals are sent to no broker", async || match scene.events_per_renewal(renewals).await {
         0.0 => Ok(()),
@@ -143,15 +142,6 @@ async fn brokers_watch_lease_changes_but_not_renewals() {
         } else {
             Ok(())
         }
-    })
-    .await;
-
-    // Simulate version 0.1.0 of the operator. Brokers then fall back to watching every Lease renewal, as
-    // brokers of that version do.
-    scene.set_members_condition(false).await;
-    wait_for("renewals are sent to every broker", async || match scene.events_per_renewal(renewals).await {
-        events if events >= f64::from(count - 2) / 2.0 => Ok(()),
-        events => Err(events),
     })
     .await;
 }

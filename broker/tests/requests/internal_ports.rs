@@ -120,9 +120,10 @@ fn internal_requests_are_rejected_on_every_port() {
     let partition = known(&three);
     let key = PartitionKey { topic_id: partition.topic, partition: 0 };
     let request = known_states::PartitionRequest { leader_epoch: partition.epoch + 5, refuse: true };
+    let log_end = log_ends::PartitionRequest { leader_epoch: partition.epoch + 5, missed_deletion: None };
     let messages = [
         follower_leaves(&partition, (partition.leader + 1) % 3),
-        log_ends::Request { partitions: [(key, partition.epoch + 5)].into() }.encode(),
+        log_ends::Request { partitions: [(key, log_end)].into() }.encode(),
         known_states::Request { partitions: [(key, request)].into() }.encode(),
         disk_topics::Request::default().encode(),
         Introduction { from: Member::Operator, to: partition.leader, encrypt: false }.encode(),

@@ -1,7 +1,7 @@
 //! The annotations on a broker's Lease that hold public keys: the broker's own and the active operator's.
 //!
-//! Each annotation includes the broker epoch for which it was written. After a downgrade, the older release
-//! keeps annotations that it does not know but raises the epoch, so readers can tell that they are stale.
+//! Each annotation includes the broker epoch for which it was written. A restart raises the epoch, so readers
+//! can tell that an annotation is stale.
 
 use std::{fmt, str::FromStr};
 
@@ -83,7 +83,7 @@ mod tests {
         let text = endpoint.annotation(7);
         assert_eq!(text, format!("epoch=7 port=9091 key={key}"));
         assert_eq!(Endpoint::read(&text, 7), Some(endpoint));
-        assert_eq!(Endpoint::read(&text, 8), None, "the broker was downgraded to the first release");
+        assert_eq!(Endpoint::read(&text, 8), None, "the broker has restarted");
         assert_eq!(Endpoint::read(&format!("{text} more=1"), 7), Some(endpoint));
         let text = operator_annotation(key, 7);
         assert_eq!((read_operator(&text, 7), read_operator(&text, 8)), (Some(key), None));

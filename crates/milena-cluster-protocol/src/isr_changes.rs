@@ -18,7 +18,6 @@ pub const MAX_PROPOSALS_BYTES: usize = MAX_PER_FRAME * 3 * MAX_TEXT;
 
 /// A compare-and-swap of one partition's state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Proposal {
     /// The number that identifies this proposal on its connection.
     pub id: u64,
@@ -43,7 +42,6 @@ impl Proposal {
 
 /// A broker's evidence that it was running after the operator's request, and with which log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Confirmation {
     /// The sequence number of the request.
     pub sequence: u64,
@@ -62,7 +60,6 @@ impl Confirmation {
 
 /// A broker's message.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Proposals {
     /// The new proposals.
     pub changes: Vec<Proposal>,
@@ -72,7 +69,6 @@ pub struct Proposals {
 
 /// The operator's message.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Report {
     /// Whether the operator has stored a write or read an expired Lease, and none of this broker's proposals is stuck.
     pub progress: bool,

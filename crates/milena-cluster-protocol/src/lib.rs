@@ -1,22 +1,25 @@
 //! The internal protocol between brokers and the operator, apart from the replication of records.
 //!
-//! Peers authenticate each other with [`keys`], [`tls`] and the handshake in [`introduction`]. Every other
-//! module defines one request and its response, with its own API key. [`Request`] decodes the operator's
-//! requests for broker state.
+//! Peers authenticate each other with [`keys`], [`tls`] and the handshake in [`introduction`]. Brokers publish their
+//! state and [`features`] in a [`lease`]. Every other module defines one request and its response, with its own
+//! API key. [`Request`] decodes the operator's requests for broker state.
 //!
 //! A frame consists of a 4-byte length, a 2-byte API key that Kafka does not use, a 2-byte version and one
 //! JSON object. To stay compatible across releases, requests and their fields are only ever added.
-//! [`VERSION`] indicates which requests a broker supports.
 
 pub mod disk_topics;
 mod endpoint;
 mod exchange;
+pub mod features;
 mod frame;
+#[cfg(test)]
+mod golden;
 pub mod introduction;
 pub mod isr_changes;
 pub mod keys;
 pub mod known_states;
 pub mod lag;
+pub mod lease;
 pub mod log_ends;
 pub mod mirrors;
 pub mod packs;
@@ -34,16 +37,7 @@ pub use keys::{KeyPair, PublicKey};
 pub use tls::Tls;
 
 /// The protocol version of this release, which each broker publishes in its Lease.
-///
-/// | version | adds |
-/// |---|---|
-/// | 2 | [`disk_topics`] requests |
-/// | 3 | keeping the logs of soft-deleted topics |
-/// | 4 | [`usage`] requests |
-/// | 5 | [`mirrors`] |
-/// | 6 | [`schemas`] requests |
-///
-/// Brokers of the first release publish no version. They support [`log_ends`] and [`known_states`].
+/// The operator checks it before it relies on a broker to protect data, such as the logs of soft-deleted topics.
 pub const VERSION: u32 = 6;
 
 /// A request from the operator to a broker.

@@ -1,16 +1,15 @@
 //! Fetches a broker's log end offsets, which the operator compares to elect a leader in a recovery election
 //! or an unclean election (safety rule 8).
 //!
-//! The request is `{"<topic id>/<partition>": <leader epoch>, …}`, with the leader epochs that the broker
-//! must reject from then on. The response is `{"broker": 1, "reports": {"<topic id>/<partition>":
-//! {"generation": "9f2c41d7-1", "lastEpoch": 3, "logStart": 0, "logEnd": 70, "refuses": 5}, …}}`. It omits
-//! partitions that the broker cannot report yet. Brokers after 0.2.1 add a [`History`] to each report, as
-//! `"history": {"highWatermark": 60, "epochs": [[0, 0], [3, 50]], "deletion": {"leaderEpoch": 0, "offset": 0}}`.
-//! A request to such a broker can have `[<leader epoch>, <deletion>]` in place of a leader epoch.
+//! The request is `{"<topic id>/<partition>": <leader epoch>, …}`, with `[<leader epoch>, <deletion>]` for a
+//! partition that has a missed deletion. The response is `{"broker": 1, "reports": {"<topic id>/<partition>":
+//! {"generation": "9f2c41d7-1", "lastEpoch": 3, "logStart": 0, "logEnd": 70, "refuses": 5, "history":
+//! {"highWatermark": 60, "epochs": [[0, 0], [3, 50]], "deletion": {"leaderEpoch": 0, "offset": 0}}}, …}}`. It omits
+//! partitions that the broker cannot report yet.
 
 use std::collections::BTreeMap;
 
-use milena_crds::partition::{PartitionKey, Report};
+use milena_crds::partition::{self, PartitionKey};
 use serde::{Deserialize, Serialize};
 
 use crate::DecodeError;
@@ -27,24 +26,12 @@ const MAX_EPOCHS: usize = 16;
 /// A deletion of the start of a log, by DeleteRecords or retention. Later deletions are greater.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct Deletion {
     /// The leader epoch at `offset`. It identifies the history whose records were deleted.
     pub leader_epoch: i32,
     /// The log start offset after the deletion.
     pub offset: i64,
 }
-
-impl Deletion {
-    /// Describes the deletion of the records below `offset`.
-    #[must_use]
-    pub fn new(leader_epoch: i32, offset: i64) -> Self {
-        Self { leader_epoch, offset }
-    }
-}
-
-/// The deletions that a broker must apply before it reports.
-pub type Deletions = BTreeMap<PartitionKey, Deletion>;
 
 /// Evidence of whether a log continues a shorter one.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -69,7 +56,7 @@ impl History {
         Self { deletion: Some(deletion), ..self }
     }
 
-    /// Returns the latest deletion that the replica knows of, or `None` if its release cannot apply one.
+    /// Returns the latest deletion that the replica knows of, or `None` if it cannot apply deletions.
     #[must_use]
     pub fn deletion(&self) -> Option<Deletion> {
         self.deletion
@@ -88,15 +75,36 @@ impl History {
     }
 }
 
-/// The history of each log that a broker reports.
-pub type Histories = BTreeMap<PartitionKey, History>;
+/// The request for one partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PartitionRequest {
+    /// The leader epoch that the broker must reject from now on, together with all lower epochs.
+    pub leader_epoch: i32,
+    /// A deletion that the broker must apply before it reports.
+    pub missed_deletion: Option<Deletion>,
+}
 
 /// A request for the log end offsets of some partitions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Request {
-    /// The partitions to report, each with a leader epoch. From now on, the broker must reject that epoch and
-    /// all lower epochs for the partition.
-    pub partitions: BTreeMap<PartitionKey, i32>,
+    /// The partitions to report.
+    pub partitions: BTreeMap<PartitionKey, PartitionRequest>,
+}
+
+/// A replica's report on its log.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Report {
+    /// The log's offsets and generation.
+    pub position: partition::Report,
+    /// The log's high watermark, leader epochs and last deletion.
+    pub history: History,
+}
+
+impl From<partition::Report> for Report {
+    /// Returns a report with an empty history.
+    fn from(position: partition::Report) -> Self {
+        Self { position, history: History::default() }
+    }
 }
 
 /// A broker's log end offsets.
@@ -104,7 +112,7 @@ pub struct Request {
 pub struct Response {
     /// Id of the responding broker.
     pub broker: i32,
-    /// The log position of each partition that the broker can report.
+    /// The log of each partition that the broker can report.
     pub reports: BTreeMap<PartitionKey, Report>,
 }
 
@@ -116,8 +124,8 @@ struct ReportJson {
     log_start: i64,
     log_end: i64,
     refuses: i32,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    history: Option<History>,
+    #[serde(default)]
+    history: History,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -137,18 +145,12 @@ impl Request {
     /// Encodes the request as a frame with its length prefix.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
-        self.encode_with_deletions(&Deletions::new())
-    }
-
-    /// Like [`Request::encode`], and adds deletions. Brokers of 0.2.1 reject a request that has any.
-    #[must_use]
-    pub fn encode_with_deletions(&self, deletions: &Deletions) -> Vec<u8> {
-        let json = |key: &PartitionKey, epoch: i32| match deletions.get(key) {
-            Some(deletion) => RequestJson::WithDeletion(epoch, *deletion),
-            None => RequestJson::Epoch(epoch),
+        let json = |request: &PartitionRequest| match request.missed_deletion {
+            Some(deletion) => RequestJson::WithDeletion(request.leader_epoch, deletion),
+            None => RequestJson::Epoch(request.leader_epoch),
         };
         let texts: BTreeMap<String, RequestJson> =
-            self.partitions.iter().map(|(key, epoch)| (key.to_string(), json(key, *epoch))).collect();
+            self.partitions.iter().map(|(key, request)| (key.to_string(), json(request))).collect();
         frame::encode(KEY, &texts)
     }
 
@@ -158,14 +160,6 @@ impl Request {
     /// Fails if the frame is malformed, has another API key or version, or lists more than [`MAX_PARTITIONS`]
     /// partitions.
     pub fn decode(frame: &[u8]) -> Result<Self, DecodeError> {
-        Ok(Self::decode_with_deletions(frame)?.0)
-    }
-
-    /// Like [`Request::decode`], and also returns the deletions.
-    ///
-    /// # Errors
-    /// See [`Request::decode`].
-    pub fn decode_with_deletions(frame: &[u8]) -> Result<(Self, Deletions), DecodeError> {
         let texts: BTreeMap<String, RequestJson> = frame::decode(KEY, frame)?;
         if texts.len() > MAX_PARTITIONS {
             return Err(DecodeError(format!(
@@ -173,16 +167,15 @@ impl Request {
                 texts.len()
             )));
         }
-        let (mut partitions, mut deletions) = (BTreeMap::new(), Deletions::new());
+        let mut partitions = BTreeMap::new();
         for (key, json) in texts {
-            let key = frame::partition(&key)?;
-            let (RequestJson::Epoch(epoch) | RequestJson::WithDeletion(epoch, _)) = json;
-            partitions.insert(key, epoch);
-            if let RequestJson::WithDeletion(_, deletion) = json {
-                deletions.insert(key, deletion);
-            }
+            let (leader_epoch, missed_deletion) = match json {
+                RequestJson::Epoch(epoch) => (epoch, None),
+                RequestJson::WithDeletion(epoch, deletion) => (epoch, Some(deletion)),
+            };
+            partitions.insert(frame::partition(&key)?, PartitionRequest { leader_epoch, missed_deletion });
         }
-        Ok((Self { partitions }, deletions))
+        Ok(Self { partitions })
     }
 }
 
@@ -190,21 +183,15 @@ impl Response {
     /// Encodes the response as a frame with its length prefix.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
-        self.encode_with_histories(&Histories::new())
-    }
-
-    /// Like [`Response::encode`], and adds each log's history.
-    #[must_use]
-    pub fn encode_with_histories(&self, histories: &Histories) -> Vec<u8> {
-        let json = |key: &PartitionKey, report: &Report| ReportJson {
-            generation: report.generation.to_string(),
-            last_epoch: report.last_epoch,
-            log_start: report.log_start,
-            log_end: report.log_end,
-            refuses: report.refuses,
-            history: histories.get(key).cloned(),
+        let json = |Report { position, history }: &Report| ReportJson {
+            generation: position.generation.to_string(),
+            last_epoch: position.last_epoch,
+            log_start: position.log_start,
+            log_end: position.log_end,
+            refuses: position.refuses,
+            history: history.clone(),
         };
-        let reports = self.reports.iter().map(|(key, report)| (key.to_string(), json(key, report))).collect();
+        let reports = self.reports.iter().map(|(key, report)| (key.to_string(), json(report))).collect();
         frame::encode(KEY, &ResponseJson { broker: self.broker, reports })
     }
 
@@ -213,24 +200,16 @@ impl Response {
     /// # Errors
     /// Fails if the frame is malformed or has another API key or version.
     pub fn decode(frame: &[u8]) -> Result<Self, DecodeError> {
-        Ok(Self::decode_with_histories(frame)?.0)
-    }
-
-    /// Like [`Response::decode`], and also returns the histories that the broker has included.
-    ///
-    /// # Errors
-    /// Fails if the frame is malformed or has another API key or version.
-    pub fn decode_with_histories(frame: &[u8]) -> Result<(Self, Histories), DecodeError> {
         let response: ResponseJson = frame::decode(KEY, frame)?;
-        let (mut reports, mut histories) = (BTreeMap::new(), Histories::new());
+        let mut reports = BTreeMap::new();
         for (key, json) in response.reports {
             let key = frame::partition(&key)?;
             let generation = json.generation.parse().map_err(|_| malformed(&json.generation))?;
             let ReportJson { last_epoch, log_start, log_end, refuses, history, .. } = json;
-            reports.insert(key, Report { generation, last_epoch, log_start, log_end, refuses });
-            histories.extend(history.map(|history| (key, history)));
+            let position = partition::Report { generation, last_epoch, log_start, log_end, refuses };
+            reports.insert(key, Report { position, history });
         }
-        Ok((Self { broker: response.broker, reports }, histories))
+        Ok(Self { broker: response.broker, reports })
     }
 }
 
@@ -247,39 +226,34 @@ mod tests {
         PartitionKey { topic_id: Uuid::from_u128(7), partition }
     }
 
+    const REQUEST: PartitionRequest = PartitionRequest { leader_epoch: 3, missed_deletion: None };
+
     #[test]
-    fn encoding_round_trips() {
-        let request = Request { partitions: [(key(0), 3), (key(1), 9)].into() };
-        let frame = request.encode();
-        let length = u32::from_be_bytes(frame[..4].try_into().unwrap());
-        assert_eq!(usize::try_from(length).unwrap(), frame.len() - 4);
-        assert_eq!(Request::decode(&frame[4..]).unwrap(), request);
-        assert!(frame.ends_with(br#"/1":9}"#), "0.2.1 expects a number");
-        let deletion = Deletion::new(i32::MAX, i64::MAX);
-        let deletions: Deletions = [(key(1), deletion)].into();
-        let frame = request.encode_with_deletions(&deletions);
-        assert_eq!(Request::decode_with_deletions(&frame[4..]).unwrap(), (request, deletions));
+    fn largest_response_round_trips() {
+        let deletion = Deletion { leader_epoch: i32::MAX, offset: i64::MAX };
         let generation = Generation { disk: 0xa, unclean_starts: 2 };
-        let report =
-            Report { generation, last_epoch: -1, log_start: i64::MAX, log_end: i64::MAX, refuses: 4 };
-        let response = Response { broker: 2, reports: [(key(5), report)].into() };
-        assert_eq!(Response::decode(&response.encode()[4..]).unwrap(), response);
-        let histories =
-            [(key(5), History::new(i64::MAX, vec![(i32::MAX, i64::MAX); 100]).with_deletion(deletion))]
-                .into();
-        let frame = response.encode_with_histories(&histories);
-        assert_eq!(Response::decode_with_histories(&frame[4..]).unwrap(), (response, histories));
+        let position = partition::Report {
+            generation,
+            last_epoch: -1,
+            log_start: i64::MAX,
+            log_end: i64::MAX,
+            refuses: 4,
+        };
+        let history = History::new(i64::MAX, vec![(i32::MAX, i64::MAX); 100]).with_deletion(deletion);
+        let response = Response { broker: 2, reports: [(key(5), Report { position, history })].into() };
+        let frame = response.encode();
+        assert_eq!(Response::decode(&frame[4..]).unwrap(), response);
         assert!(frame.len() < MAX_FRAME / MAX_PARTITIONS, "the largest response fits");
     }
 
     #[test]
     fn malformed_input_is_rejected() {
-        let frame = Request { partitions: [(key(0), 3)].into() }.encode();
+        let frame = Request { partitions: [(key(0), REQUEST)].into() }.encode();
         for cut in 0..frame.len() - 4 {
             assert!(Request::decode(&frame[4..4 + cut]).is_err());
             assert!(Response::decode(&frame[4..4 + cut]).is_err());
         }
-        let many = Request { partitions: (0..1001).map(|index| (key(index), 0)).collect() };
+        let many = Request { partitions: (0..1001).map(|index| (key(index), REQUEST)).collect() };
         assert!(Request::decode(&many.encode()[4..]).is_err());
         let mut other = frame;
         other[7] = 2;

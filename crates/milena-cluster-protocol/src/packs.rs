@@ -21,7 +21,6 @@ pub type ChainId = (u64, i32);
 
 /// Asks a broker to upload the records that it has marked.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Request {
     /// The attempt's sequence number.
     pub sequence: u64,
@@ -50,7 +49,6 @@ impl Request {
 /// Consecutive packs of one broker. They begin with all records that the partitions' own objects lack, and
 /// each later restore point adds the new records. A restore point stores this type as JSON.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Chain {
     /// The ID, which names the folder of the packs.
     pub id: ChainId,
@@ -64,7 +62,6 @@ pub struct Chain {
 
 /// The point at which a partition's own objects end and its records continue in packs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Tail {
     /// The first offset that is read from packs.
     pub start: i64,
@@ -82,7 +79,6 @@ impl Tail {
 
 /// What one broker has saved.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Saved {
     /// The packs that the restore point needs from this broker, if any.
     pub chain: Option<Chain>,
@@ -98,7 +94,6 @@ pub struct Saved {
 
 /// A topic whose records were not all saved.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Unsaved {
     /// The topic ID.
     pub topic_id: Uuid,
@@ -114,7 +109,6 @@ pub struct Unsaved {
 /// Why a topic's records were not all saved.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub enum Cause {
     /// This many bytes are left to upload.
     Backlog(u64),

@@ -13,7 +13,6 @@ const KEY: i16 = 0x4d90;
 /// Asks for the first part of a range of offsets.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct Request {
     /// The topic ID.
     pub topic_id: Uuid,
@@ -21,7 +20,7 @@ pub struct Request {
     pub partition: i32,
     /// The requested offsets.
     pub offsets: Range<i64>,
-    /// The CRC-32C of the requester's own batches, if it only compares them. Earlier releases ignore it.
+    /// The CRC-32C of the requester's own batches, if it only compares them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub known_crc: Option<u32>,
 }
@@ -29,7 +28,6 @@ pub struct Request {
 /// The header of a response. The response's frame contains this frame, followed by record batches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", rename_all_fields = "camelCase")]
-#[non_exhaustive]
 pub enum Response {
     /// The batches are verified, and are all that the replica has in the part.
     Records {

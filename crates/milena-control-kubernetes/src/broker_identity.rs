@@ -1,14 +1,9 @@
-//! This broker's identity in its cluster, and the labels and annotations that it publishes.
+//! This broker's identity in its cluster, and the labels that it publishes.
 
 use std::{collections::BTreeMap, net::SocketAddr, path::PathBuf};
 
-use milena_control::cluster::{CHECKED_TIMESTAMPS, Features};
-use milena_crds::{
-    names,
-    partition::{Generation, Offline},
-};
-
-use super::lease::record::{LeaseReport, Phase};
+use milena_control::cluster::Features;
+use milena_crds::names;
 
 /// The environment variables that the operator sets in a broker's container.
 #[derive(Clone, Debug, Default, clap::Args)]
@@ -102,36 +97,6 @@ impl BrokerIdentity {
         [(names::CLUSTER, self.cluster.clone()), (names::BROKER, self.broker.to_string())]
             .map(|(name, value)| (name.to_owned(), value))
             .into()
-    }
-
-    /// Returns the annotations of the broker's Lease. A value of `None` removes the annotation.
-    pub fn annotations(
-        &self,
-        generation: Generation,
-        report: &LeaseReport,
-    ) -> [(&'static str, Option<String>); 14] {
-        let named = |partitions: &Offline| (!partitions.is_empty()).then(|| partitions.to_string());
-        let mut features = self.features.clone();
-        if report.has_unchecked_timestamps {
-            features.remove(CHECKED_TIMESTAMPS);
-        }
-        let for_good = &report.deleted_for_good;
-        [
-            (names::ENDPOINT, Some(format!("{}:{}", self.host(), names::KAFKA_PORT))),
-            (names::POD_IP, self.pod_ip.clone()),
-            (names::RACK, self.rack.clone()),
-            (names::LOG_GENERATION, Some(generation.to_string())),
-            (names::BROKER_VERSION, Some(env!("CARGO_PKG_VERSION").to_owned())),
-            (names::FEATURES, Some(features.to_string())),
-            (names::INTERNAL_VERSION, Some(milena_cluster_protocol::VERSION.to_string())),
-            (names::DRAINING, (report.phase != Phase::Serving).then(|| "true".to_owned())),
-            (names::OFFLINE_PARTITIONS, named(&report.offline)),
-            (names::OLDER_STATES, named(&report.older)),
-            (names::DELETED_FOR_GOOD, (!for_good.0.is_empty()).then(|| for_good.to_string())),
-            (names::BYTES_TO_SEND, (report.to_send > 0).then(|| report.to_send.to_string())),
-            (names::OBJECT_STORAGE, report.object_storage.clone()),
-            (names::BELIEVED_DEAD, None),
-        ]
     }
 }
 

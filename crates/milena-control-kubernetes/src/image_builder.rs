@@ -1,24 +1,23 @@
-//! Builds the metadata image from watch events. Does no I/O, and takes the time as an argument.
+//! Builds the metadata image from watch events. Does no I/O.
 
 mod refused_topics;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
-    time::Duration,
 };
 
 use k8s_openapi::api::{coordination::v1::Lease, core::v1::Secret};
 use kube::ResourceExt as _;
-use milena_cluster_protocol::{Endpoint, introduction::members, read_operator};
+use milena_cluster_protocol::{
+    Endpoint,
+    introduction::members,
+    lease::{LeaseReport, OperatorAnnotations},
+};
 use milena_control::{
     Lineage,
     assembler::Assembler,
     cluster::{BrokerInfo, ClusterImage, Settings},
-};
-use milena_controller::{
-    Liveness,
-    lease::{Instant, LeaseSnapshot, Leases, Verdict},
 };
 use milena_crds::{
     KafkaCluster, KafkaClusterSpec, KafkaTopic, KafkaUser,
@@ -45,7 +44,7 @@ use super::{
     metadata_cache::MetadataCache,
     mirror_plans,
     retention_guard::Resources,
-    watches::{Change, ObjectChange, operator_detects_failures},
+    watches::{Change, ObjectChange},
 };
 use refused_topics::RefusedTopics;
 
@@ -56,15 +55,7 @@ pub struct ImageBuilder {
     endpoint: Endpoint,
     assembler: Assembler,
     resources: Resources,
-    /// Whether the operator detects dead brokers. If so, this broker does not watch the other brokers' Lease
-    /// renewals, and considers a broker alive unless it is in `gone`.
-    operator_detects_failures: bool,
-    /// Brokers whose Lease is released or marked as dead.
-    gone: BTreeSet<i32>,
-    leases: Leases,
-    /// End of the grace period in which other brokers can renew their Leases after an API server outage.
-    blind_until: Instant,
-    /// Brokers that have a Lease, with their presumed liveness.
+    /// Brokers that have a Lease. A broker is alive unless its Lease is released or the operator has marked it as dead.
     brokers: BTreeMap<i32, BrokerInfo>,
     /// The KafkaCluster's last accepted spec.
     accepted: Option<Accepted<KafkaClusterSpec>>,
@@ -81,13 +72,7 @@ pub struct ImageBuilder {
     has_initial_acls: bool,
     has_authorization: bool,
     versions: Versions,
-    /// Whether a change requires an immediate liveness check.
-    needs_liveness_check: bool,
-    next_liveness_check: Instant,
 }
-
-/// Interval between liveness checks while nothing changes.
-const LIVENESS_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The resource kinds whose watch has completed its initial list.
 #[derive(Default)]
@@ -112,10 +97,6 @@ impl ImageBuilder {
         let mut builder = ImageBuilder {
             assembler: Assembler::default(),
             resources: Resources::default(),
-            operator_detects_failures: false,
-            gone: BTreeSet::new(),
-            leases: Leases::default(),
-            blind_until: Instant::ZERO,
             brokers: BTreeMap::new(),
             accepted: None,
             refused_topics: RefusedTopics::default(),
@@ -128,8 +109,6 @@ impl ImageBuilder {
             has_initial_acls: false,
             has_authorization: false,
             versions: Versions::default(),
-            needs_liveness_check: false,
-            next_liveness_check: Instant::ZERO,
             place,
             endpoint,
         };
@@ -195,7 +174,7 @@ impl ImageBuilder {
     }
 
     /// Applies a watch event.
-    pub fn apply_change(&mut self, change: Change, now: Instant) {
+    pub fn apply_change(&mut self, change: Change) {
         match change {
             Change::Cluster(ObjectChange::Reached(version)) => self.versions.cluster = version,
             Change::Topic(ObjectChange::Reached(version)) => self.versions.topics = version,
@@ -203,7 +182,7 @@ impl ImageBuilder {
             Change::User(ObjectChange::Reached(version)) => self.versions.users = version,
             Change::Credentials(ObjectChange::Reached(version)) => self.versions.credentials = version,
             Change::Lease(ObjectChange::Reached(_)) => {}
-            Change::Cluster(ObjectChange::Applied(cluster)) => self.apply_cluster(&cluster, now),
+            Change::Cluster(ObjectChange::Applied(cluster)) => self.apply_cluster(&cluster),
             // Keep serving if the KafkaCluster is deleted or cannot be watched. If the deletion cascades to
             // the broker pods, Kubernetes stops this broker.
             Change::Cluster(ObjectChange::Gone(_) | ObjectChange::Broken | ObjectChange::Refused) => {}
@@ -247,10 +226,10 @@ impl ImageBuilder {
                 self.assembler.remove_partitions(&name);
             }
             Change::Partitions(ObjectChange::Listed) => self.listed.partitions = true,
-            Change::Lease(ObjectChange::Applied(lease)) => self.apply_lease(&lease, now),
+            Change::Lease(ObjectChange::Applied(lease)) => self.apply_lease(&lease),
             Change::Lease(ObjectChange::Gone(name)) => self.remove_lease(&name),
             Change::Lease(ObjectChange::Listed) => self.listed.leases = true,
-            Change::Lease(ObjectChange::Broken | ObjectChange::Refused) => self.leases.watch_broken(now),
+            Change::Lease(ObjectChange::Broken | ObjectChange::Refused) => {}
             Change::Topic(ObjectChange::Broken | ObjectChange::Refused)
             | Change::Partitions(ObjectChange::Broken | ObjectChange::Refused)
             | Change::User(ObjectChange::Broken)
@@ -277,72 +256,12 @@ impl ImageBuilder {
         self.has_initial_acls |= self.is_complete();
     }
 
-    /// Updates each broker's liveness from its Lease, if a check is due. A Lease renewal that changes nothing
-    /// else does not trigger a check.
-    pub fn update_liveness(&mut self, now: Instant) {
-        if !self.needs_liveness_check && now < self.next_liveness_check {
-            return;
-        }
-        self.needs_liveness_check = false;
-        self.next_liveness_check = now.saturating_add(LIVENESS_CHECK_INTERVAL);
-        if self.operator_detects_failures {
-            for (id, broker) in &mut self.brokers {
-                broker.alive = !self.gone.contains(id);
-            }
-        } else {
-            self.update_liveness_from_renewals(now);
-        }
-        self.update_brokers();
-    }
-
-    /// Decides which brokers are alive from their Lease renewals. If this broker's own renewals are late too,
-    /// the API server is at fault, so an expired Lease does not make a broker count as dead.
-    fn update_liveness_from_renewals(&mut self, now: Instant) {
-        let is_held_up = self.leases.is_held_up(self.place.broker, now);
-        match self.leases.judge(now) {
-            Verdict::Brokers(verdicts) => {
-                for (id, broker) in &mut self.brokers {
-                    match verdicts.get(id) {
-                        Some(Liveness::Alive) => broker.alive = true,
-                        Some(Liveness::Dead) if is_held_up && !self.leases.is_gone(*id) => {}
-                        Some(Liveness::Dead) => broker.alive = false,
-                        Some(Liveness::Unknown) | None => {}
-                    }
-                }
-            }
-            Verdict::Suspicious(expired) if expired.contains(&self.place.broker) => {
-                self.blind_until = now.saturating_add(record::DURATION);
-            }
-            Verdict::Suspicious(expired) if now >= self.blind_until && !is_held_up => {
-                for id in expired {
-                    if let Some(broker) = self.brokers.get_mut(&id) {
-                        broker.alive = false;
-                    }
-                }
-            }
-            Verdict::Suspicious(_) => {}
-        }
-        let expiry = self.leases.next_expiry(now).unwrap_or(Instant::MAX);
-        self.next_liveness_check = expiry.min(self.next_liveness_check);
-    }
-
-    /// Returns when the next liveness check is due if nothing changes.
-    pub fn next_liveness_check(&self) -> Instant {
-        self.next_liveness_check
-    }
-
-    fn apply_cluster(&mut self, requested: &KafkaCluster, now: Instant) {
+    fn apply_cluster(&mut self, requested: &KafkaCluster) {
         self.spec_refusal.send_replace(requested.refusal());
         self.accepted = requested.accepted(self.accepted.take());
         let cluster = &mut requested.in_effect(self.accepted.as_ref());
         if let Some(accepted) = &self.accepted {
             cluster.metadata.generation = Some(accepted.generation);
-        }
-        if std::mem::replace(&mut self.operator_detects_failures, operator_detects_failures(cluster)) {
-            // This broker has not watched Lease renewals so far, because the operator was detecting dead
-            // brokers. The last seen renewal times are therefore stale, so restart the Lease timers as after
-            // a failed watch.
-            self.leases.watch_broken(now);
         }
         let takes_over = cluster.annotations().get(names::TAKES_OVER).map(|uid| uid.trim().to_owned());
         self.lineage
@@ -364,7 +283,7 @@ impl ImageBuilder {
         self.assembler.set_declared(self.resources.declared.clone());
         self.has_authorization = cluster.spec.authorization.is_some();
         self.wanted = Some(cluster.spec.broker_ids());
-        self.needs_liveness_check = true;
+        self.update_brokers();
         for topic in std::mem::take(&mut self.refused_topics.requested).values() {
             self.apply_topic(topic);
         }
@@ -414,13 +333,11 @@ impl ImageBuilder {
         }
     }
 
-    fn apply_lease(&mut self, lease: &Lease, now: Instant) {
+    fn apply_lease(&mut self, lease: &Lease) {
         let Some(id) = names::broker_of_lease(&self.place.cluster, &lease.name_any()) else { return };
-        let Some(mut broker) = broker_info(lease) else { return };
-        // Ignore a Lease that was restored from a backup of another namespace. Its address would send clients
-        // to the cluster in that namespace.
-        let namespace = broker.host.as_deref().and_then(|host| host.strip_suffix(".svc")?.rsplit('.').next());
-        if namespace.is_some_and(|namespace| namespace != self.place.namespace) {
+        let report = LeaseReport::decode(record::epoch(lease), lease.annotations());
+        let Some(broker) = broker_info(lease, &report) else { return };
+        if report.is_from_outside(&self.place.namespace) {
             return;
         }
         match RollbackReport::read(lease.annotations()) {
@@ -429,41 +346,20 @@ impl ImageBuilder {
         };
         // Keep the tokens that prove this cluster's ownership of its bucket prefix even after a broker's
         // Lease is deleted. The removed broker may have written the token that is now in the bucket.
-        if let Some(tokens) = record::owner_tokens(lease) {
+        let tokens = report.owner_tokens;
+        if !tokens.is_empty() {
             self.lineage
                 .send_if_modified(|lineage| lineage.owner_tokens.insert(id, tokens.clone()) != Some(tokens));
         }
-        let spec = lease.spec.clone().unwrap_or_default();
-        let epoch = i64::from(record::epoch(lease));
-        let stamp = spec.renew_time.map(|time| time.0.to_string()).unwrap_or_default();
-        let seconds = spec.lease_duration_seconds.and_then(|seconds| u64::try_from(seconds).ok());
-        let duration = seconds.map_or(record::DURATION, Duration::from_secs);
-        // Pass `live = false`, because a Lease that is seen for the first time may come from a list request,
-        // which does not prove that the Lease is still being renewed.
-        self.leases.observe(id, &LeaseSnapshot { epoch, stamp: &stamp, duration }, false, now);
-        let gone = record::is_holder_gone(lease);
-        if gone {
-            self.leases.gone(id, epoch);
-            self.gone.insert(id);
-        } else {
-            self.gone.remove(&id);
-        }
-        if is_withdrawn(lease) {
-            broker.mark_withdrawn();
-        }
-        broker.alive = self.brokers.get(&id).is_none_or(|known| known.alive);
-        // Skip the liveness check if a live broker has only renewed its Lease.
-        self.needs_liveness_check |= gone || !broker.alive || self.brokers.get(&id) != Some(&broker);
         self.brokers.insert(id, broker);
+        self.update_brokers();
     }
 
     fn remove_lease(&mut self, name: &str) {
         if let Some(id) = names::broker_of_lease(&self.place.cluster, name) {
-            self.leases.removed(id);
             self.resources.reports.remove(&id);
-            self.gone.remove(&id);
             self.brokers.remove(&id);
-            self.needs_liveness_check = true;
+            self.update_brokers();
         }
     }
 
@@ -499,6 +395,7 @@ impl ImageBuilder {
             pod_ip: self.place.pod_ip.as_deref().map(Arc::from),
             rack: self.place.rack.as_deref().map(Arc::from).or_else(zone),
             alive: true,
+            is_withdrawn: false,
             offline: reported.map(|reported| reported.offline.clone()).unwrap_or_default(),
             features: self.place.features.clone(),
             internal: Some(self.endpoint),
@@ -534,28 +431,21 @@ fn is_withdrawn(lease: &Lease) -> bool {
 }
 
 /// Returns the broker that a Lease describes, or `None` if it has no valid endpoint.
-fn broker_info(lease: &Lease) -> Option<BrokerInfo> {
-    let (host, port) = lease.annotations().get(names::ENDPOINT)?.rsplit_once(':')?;
-    // If the broker has no configured rack, use the zone that the operator read from the broker's node.
-    let mut rack = [names::RACK, names::ZONE].iter().filter_map(|name| lease.annotations().get(*name));
-    let rack = rack.find(|rack| !rack.is_empty());
-    let offline = lease.annotations().get(names::OFFLINE_PARTITIONS).and_then(|text| text.parse().ok());
-    let note = |name: &str| lease.annotations().get(name);
-    let epoch = record::epoch(lease);
-    let internal = note(names::INTERNAL_ENDPOINT).and_then(|text| Endpoint::read(text, epoch));
-    // A broker of Milena's first release writes neither an internal endpoint nor features. Any features in
-    // its Lease are left over from before a downgrade, so ignore them.
-    let features = note(names::FEATURES).filter(|_| internal.is_some());
+fn broker_info(lease: &Lease, report: &LeaseReport) -> Option<BrokerInfo> {
+    let (host, port) = report.client_endpoint.as_ref()?.rsplit_once(':')?;
+    let OperatorAnnotations { key, zone, .. } =
+        OperatorAnnotations::decode(record::epoch(lease), lease.annotations());
     Some(BrokerInfo {
         host: Some(Arc::from(host)),
         port: port.parse().ok()?,
-        pod_ip: lease.annotations().get(names::POD_IP).map(|address| Arc::from(address.as_str())),
-        rack: rack.map(|rack| Arc::from(rack.as_str())),
-        alive: true,
-        offline: offline.map(Arc::new).unwrap_or_default(),
-        features: features.and_then(|text| text.parse().ok()).unwrap_or_default(),
-        internal,
-        operator: note(names::OPERATOR_KEY).and_then(|text| read_operator(text, epoch)),
+        pod_ip: report.pod_ip.as_deref().map(Arc::from),
+        rack: report.rack.as_deref().or(zone.as_deref()).map(Arc::from),
+        alive: !record::is_holder_gone(lease),
+        is_withdrawn: is_withdrawn(lease),
+        offline: Arc::new(report.offline.clone()),
+        features: report.features.clone(),
+        internal: report.internal,
+        operator: key,
     })
 }
 

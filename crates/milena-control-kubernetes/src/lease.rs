@@ -23,6 +23,10 @@ use k8s_openapi::{
     api::coordination::v1::Lease, apimachinery::pkg::apis::meta::v1::OwnerReference, jiff::Timestamp,
 };
 use kube::{Api, Client, Resource as _, api::PostParams};
+use milena_cluster_protocol::{
+    features::{CHECKED_TIMESTAMPS, Features},
+    lease::LeaseReport,
+};
 use milena_crds::{KafkaCluster, partition::Offline};
 use milena_kubeclient::{Access, REQUEST_TIMEOUT, WriteTimeout};
 use milena_storage::LogDir;
@@ -40,7 +44,7 @@ use super::{
     outage::{Outage, causes},
 };
 use position::LeasePosition;
-use record::{DURATION, Holder, Incarnation, LeaseReport, Phase, epoch, next_epoch};
+use record::{DURATION, Holder, Incarnation, epoch, next_epoch};
 use snapshots::{Snapshot, StartupEvidence, marked};
 
 /// Interval between renewals.
@@ -62,9 +66,30 @@ pub struct Registered {
     pub outdated: Option<Snapshot>,
 }
 
+/// The input of the thread that writes the Lease.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct DesiredLease {
+    report: LeaseReport,
+    /// Whether the broker has stopped serving, so that the Lease must be released.
+    is_stopped: bool,
+    /// How many etcd restores this broker had detected when it last compared the API server's partition
+    /// states with its metadata cache, or `None` before the first comparison. If the broker detects a further
+    /// restore, it stops renewing its Lease until it has repeated the comparison.
+    compared: Option<u32>,
+}
+
+/// Applies `change`. If it has an effect, the Lease is written without waiting for the next renewal.
+fn update(desired: &watch::Sender<DesiredLease>, change: impl FnOnce(&mut DesiredLease)) {
+    desired.send_if_modified(|desired| {
+        let before = desired.clone();
+        change(desired);
+        *desired != before
+    });
+}
+
 /// A handle for reporting outdated partition states to the operator, through this broker's Lease. A state is
 /// outdated if the API server has an older version of it than this broker's metadata cache.
-pub struct Reporter(watch::Sender<LeaseReport>);
+pub struct Reporter(watch::Sender<DesiredLease>);
 
 impl Reporter {
     /// Reports the result of comparing the partition states in the API server with this broker's metadata
@@ -74,34 +99,25 @@ impl Reporter {
     /// The Lease is neither acquired nor renewed before this call, so the operator cannot elect a broker that
     /// has not reported these partitions yet.
     pub fn compared(&self, older: Offline, restores: u32) {
-        self.0.send_if_modified(|report| {
-            let new = LeaseReport { older, compared: Some(restores), ..report.clone() };
-            let changed = *report != new;
-            *report = new;
-            changed
-        });
+        update(&self.0, |it| (it.report.older, it.compared) = (older, Some(restores)));
     }
 
     /// Sets the encoded report about restored resources. Call this before [`Reporter::compared`], because the
     /// operator takes a renewal without a report as permission to expire topics.
     pub fn report_rollback(&self, text: Option<String>) {
-        self.0.send_if_modified(|report| std::mem::replace(&mut report.rollback, text.clone()) != text);
+        update(&self.0, |it| it.report.rollback = text);
     }
 
     /// Updates the Lease's list of topics to delete permanently: removes each topic whose deletion has
     /// completed, which is when `is_leaving` returns false.
     pub fn forget_deletions(&self, is_leaving: impl Fn(Uuid, Uuid) -> bool) {
-        self.0.send_if_modified(|report| {
-            let before = report.deleted_for_good.0.len();
-            report.deleted_for_good.0.retain(|topic, uid| is_leaving(*topic, *uid));
-            report.deleted_for_good.0.len() != before
-        });
+        update(&self.0, |it| it.report.deleted_for_good.0.retain(|topic, uid| is_leaving(*topic, *uid)));
     }
 }
 
 /// A handle to the Lease thread. Dropping it leaves the Lease to expire.
 pub struct Registration {
-    report: watch::Sender<LeaseReport>,
+    desired: watch::Sender<DesiredLease>,
     state: watch::Receiver<Registered>,
     position: watch::Receiver<LeasePosition>,
     /// Bytes that reassignments still have to copy. Sent with the next renewal; a change does not trigger
@@ -121,7 +137,8 @@ impl Registration {
         remembered: i32,
         (dirs, found): (Vec<Arc<LogDir>>, StartupEvidence),
     ) -> std::io::Result<Registration> {
-        let (report, reports) = watch::channel(LeaseReport::default());
+        let (desired, reports) =
+            watch::channel(DesiredLease { report: life.initial_report(), is_stopped: false, compared: None });
         let (states, state) = watch::channel(Registered::default());
         let (positions, position) = watch::channel(LeasePosition::default());
         let to_send = Arc::new(AtomicU64::new(0));
@@ -141,7 +158,7 @@ impl Registration {
                 }
             });
         })?;
-        Ok(Registration { report, state, position, to_send })
+        Ok(Registration { desired, state, position, to_send })
     }
 
     /// Subscribes to the registration state.
@@ -157,24 +174,23 @@ impl Registration {
     /// Returns a handle for reporting, through the Lease, the partitions whose state in the API server is
     /// older than this broker's cached state.
     pub fn reporter(&self) -> Reporter {
-        Reporter(self.report.clone())
+        Reporter(self.desired.clone())
     }
 
     /// Asks the operator, through the Lease, to move leadership away from this broker.
     pub fn drain(&self) {
-        self.report.send_modify(|report| report.phase = Phase::Draining);
+        update(&self.desired, |it| it.report.draining = true);
     }
 
     /// Tells the operator, through the Lease, which partitions this broker cannot lead.
     pub fn cannot_serve(&self, offline: Offline) {
-        self.report
-            .send_if_modified(|report| std::mem::replace(&mut report.offline, offline.clone()) != offline);
+        update(&self.desired, |it| it.report.offline = offline);
     }
 
     /// Tells the operator to delete a topic permanently instead of soft-deleting it. `uid` identifies the
     /// deleted KafkaTopic.
     pub fn delete_for_good(&self, topic: Uuid, uid: Uuid) {
-        self.report.send_if_modified(|report| report.deleted_for_good.0.insert(topic, uid) != Some(uid));
+        update(&self.desired, |it| _ = it.report.deleted_for_good.0.insert(topic, uid));
     }
 
     /// Sets the number of bytes that newly added replicas still have to copy. It is reported with the next
@@ -185,44 +201,35 @@ impl Registration {
 
     /// Reports in the Lease the state of this broker's access to object storage.
     pub fn report_object_storage(&self, state: String, is_startup_blocked: bool) {
-        self.report.send_if_modified(|report| {
-            let was_blocked = std::mem::replace(&mut report.is_startup_blocked, is_startup_blocked);
-            report.object_storage.replace(state.clone()) != Some(state) || was_blocked != is_startup_blocked
+        update(&self.desired, |it| {
+            (it.report.object_storage, it.report.is_startup_blocked) = (Some(state), is_startup_blocked)
         });
     }
 
     /// Reports in the Lease that this broker may hold batches with unchecked timestamps.
     pub fn report_unchecked_timestamps(&self) {
-        self.report.send_if_modified(|report| !std::mem::replace(&mut report.has_unchecked_timestamps, true));
+        update(&self.desired, |it| it.report.features.remove(CHECKED_TIMESTAMPS));
     }
 
     /// Reports this broker's damaged records in the Lease.
     pub fn report_damage(&self, damage: Option<String>) {
-        self.report
-            .send_if_modified(|report| std::mem::replace(&mut report.damage, damage.clone()) != damage);
+        update(&self.desired, |it| it.report.damage = damage);
     }
 
     /// Publishes this broker's ownership tokens in its Lease, where the other brokers read them. The tokens
     /// prove that the cluster owns its prefix in the object storage bucket.
     pub fn share_owner_tokens(&self, tokens: Vec<Uuid>) {
-        self.report
-            .send_if_modified(|report| std::mem::replace(&mut report.owner_tokens, tokens.clone()) != tokens);
+        update(&self.desired, |it| it.report.owner_tokens = tokens);
     }
 
     /// Tells the operator that this broker can lead again.
     pub fn serve(&self) {
-        self.report.send_if_modified(|report| {
-            let drained = report.phase == Phase::Draining;
-            if drained {
-                report.phase = Phase::Serving;
-            }
-            drained
-        });
+        update(&self.desired, |it| it.report.draining = false);
     }
 
     /// Releases the Lease, and waits until that has succeeded or failed.
     pub async fn release(&self) {
-        self.report.send_modify(|report| report.phase = Phase::Stopped);
+        update(&self.desired, |it| it.is_stopped = true);
         let mut state = self.state.clone();
         // Wait until the Lease thread exits, which closes this channel.
         while state.changed().await.is_ok() {}
@@ -264,7 +271,7 @@ struct LeaseRenewer {
     /// cleared when a write fails.
     written: BTreeMap<String, String>,
     patience: WriteTimeout,
-    /// Set if a newer process has taken over this broker's Lease: the Lease as that process wrote it, and
+    /// Set if a newer process has acquired this broker's Lease: the Lease as that process wrote it, and
     /// when this process first saw that version.
     rival: Option<(Lease, Instant)>,
     outage: Outage,
@@ -304,7 +311,7 @@ impl LeaseRenewer {
         }
     }
 
-    async fn run(mut self, mut reports: watch::Receiver<LeaseReport>, to_send: &AtomicU64) {
+    async fn run(mut self, mut reports: watch::Receiver<DesiredLease>, to_send: &AtomicU64) {
         let mut ticks = interval(RENEW_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let (mut stops, mut last_took) = (reports.clone(), Duration::ZERO);
@@ -313,14 +320,12 @@ impl LeaseRenewer {
                 _ = ticks.tick() => {}
                 changed = reports.changed() => if changed.is_err() { return },
             }
-            let report = LeaseReport {
-                to_send: to_send.load(Ordering::Relaxed),
-                ..reports.borrow_and_update().clone()
-            };
-            if report.phase == Phase::Stopped {
-                return self.release().await;
+            let DesiredLease { mut report, is_stopped, compared } = reports.borrow_and_update().clone();
+            report.bytes_to_send = to_send.load(Ordering::Relaxed);
+            if is_stopped {
+                return self.release(&report.features).await;
             }
-            if report.compared != Some(self.restores) {
+            if compared != Some(self.restores) {
                 continue;
             }
             let began = Instant::now();
@@ -435,7 +440,7 @@ impl LeaseRenewer {
         }
     }
 
-    /// Returns whether a newer process that took over this broker's Lease is gone. It counts as gone once the
+    /// Returns whether a newer process that acquired this broker's Lease is gone. It counts as gone once the
     /// Lease has been unchanged for a full Lease duration, by the local clock.
     ///
     /// Until then this process must not take the Lease back, because the newer process is the one that
@@ -509,7 +514,7 @@ impl LeaseRenewer {
     }
 
     /// Releases the Lease if this incarnation holds it.
-    async fn release(mut self) {
+    async fn release(mut self, features: &Features) {
         let Some(held) = self.held.take() else { return };
         // A released Lease states that nothing was written since this shutdown (safety rule 3). So first
         // remove the witness files (copies of the log end offsets, kept outside the volume). Otherwise the
@@ -522,7 +527,7 @@ impl LeaseRenewer {
                  expire instead of releasing it"
             );
         }
-        match timeout(ATTEMPT_TIMEOUT, self.write_release(held)).await {
+        match timeout(ATTEMPT_TIMEOUT, self.write_release(held, features)).await {
             Ok(Ok(())) => info!(lease = self.life.place.pod, "released the Lease"),
             Ok(Err(error)) => {
                 warn!(%error, "failed to release the Lease; leaving it to expire");
@@ -539,9 +544,10 @@ impl LeaseRenewer {
 
     /// Updates the Lease to mark it as released. Retries on a conflict, because the operator may have
     /// annotated the Lease meanwhile.
-    async fn write_release(&self, mut held: Lease) -> kube::Result<()> {
+    async fn write_release(&self, mut held: Lease, features: &Features) -> kube::Result<()> {
         loop {
-            let lease = self.stamp(self.life.released(held, self.remembered, Timestamp::now()));
+            let lease =
+                self.stamp(self.life.released(held, self.remembered, features.clone(), Timestamp::now()));
             match self.leases.replace(&self.life.place.pod, &parameters(), &lease).await {
                 Err(kube::Error::Api(status)) if status.code == 409 => {
                     held = self.leases.get(&self.life.place.pod).await?;
@@ -566,10 +572,10 @@ async fn read<T>(request: impl Future<Output = kube::Result<T>>) -> Result<T, Fa
 
 /// Completes once [`ATTEMPT_TIMEOUT`] has passed and the broker has stopped. The caller then abandons its
 /// Lease write, so that a slow write does not delay the shutdown.
-async fn until_write_delays_shutdown(reports: &mut watch::Receiver<LeaseReport>) {
+async fn until_write_delays_shutdown(reports: &mut watch::Receiver<DesiredLease>) {
     sleep(ATTEMPT_TIMEOUT).await;
     // A closed channel also means that the broker has stopped.
-    let _ = reports.wait_for(|report| report.phase == Phase::Stopped).await;
+    let _ = reports.wait_for(|desired| desired.is_stopped).await;
 }
 
 /// Reads the Lease that this broker's previous process left behind. Returns `Some(None)` if there is no

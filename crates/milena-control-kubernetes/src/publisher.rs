@@ -42,6 +42,8 @@ use registrar::Registrar;
 const FIRST_IMAGE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Minimum interval between two images, so that a burst of changes is published as one.
 const MIN_IMAGE_INTERVAL: Duration = Duration::from_millis(10);
+/// Maximum time between two passes without a watch event. Each pass retries a failed registration.
+const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum number of watch events applied per iteration of the publishing loop.
 const BATCH: usize = 1024;
 /// Delay before a failed write of the cache is retried.
@@ -109,7 +111,6 @@ impl ImagePublisher {
         retry.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             let mut again = false;
-            let judgement = self.builder.next_liveness_check().saturating_sub(begun.elapsed());
             tokio::select! {
                 chunk = changes.next() => {
                     let Some(chunk) = chunk else { return };
@@ -122,13 +123,12 @@ impl ImagePublisher {
                         self.builder.start_relist();
                         self.lost_writes = true;
                     }
-                    let now = begun.elapsed();
                     for change in chunk {
                         members.apply_change(&change);
-                        self.builder.apply_change(change, now);
+                        self.builder.apply_change(change);
                     }
                 }
-                () = sleep(judgement) => {}
+                () = sleep(IDLE_INTERVAL) => {}
                 _ = retry.tick(), if behind.load(Ordering::Acquire) || self.plans.is_behind() || self.unchecked.is_some() => again = true,
                 () = sleep_until((begun + FIRST_IMAGE_TIMEOUT).into()), if patient => {
                     patient = false;
@@ -142,7 +142,6 @@ impl ImagePublisher {
                     registering = changed.is_ok();
                 }
             }
-            self.builder.update_liveness(begun.elapsed());
             if !self.builder.is_complete() {
                 continue;
             }

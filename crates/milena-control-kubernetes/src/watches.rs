@@ -39,8 +39,6 @@ use super::{
     unparsed_user::UnparsedUser,
 };
 
-pub use leases::operator_detects_failures;
-
 /// Duration of one watch request, in seconds. A silently dropped connection is noticed only when this time is
 /// up.
 const WATCH_SECONDS: u32 = 30;
@@ -113,7 +111,6 @@ pub fn changes(
     let of_cluster = Config::default().fields(&format!("spec.cluster={}", place.cluster));
     let itself = Config::default().fields(&format!("metadata.name={}", place.cluster));
     let leases = leases::Leases::new(client, place);
-    let noting = leases.clone();
     let namespace = place.namespace.as_str();
     let credentials = names::credentials_secret(&place.cluster);
     let credentials = Config::default().fields(&format!("metadata.name={credentials}"));
@@ -121,7 +118,6 @@ pub fn changes(
     let streams: [BoxStream<'static, Change>; 6] = [
         watch_objects(client, namespace, itself, &registered, None)
             .inspect(move |change: &ObjectChange<KafkaCluster>| {
-                noting.note_cluster(change);
                 if let ObjectChange::Applied(cluster) = change {
                     let cluster = cluster.in_effect(cluster.accepted(None).as_ref());
                     let needed = cluster.spec.listeners.is_some() || cluster.spec.authorization.is_some();

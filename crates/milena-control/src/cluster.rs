@@ -1,15 +1,14 @@
 //! The cluster metadata that a broker works with: brokers, topics, partition states, users and zones.
 
-mod features;
 mod image;
 mod members;
 mod users;
 mod zones;
 
-pub use features::{
+pub use image::{BrokerInfo, ClusterImage, Entity, Settings, Topic};
+pub use milena_cluster_protocol::features::{
     CHECKED_TIMESTAMPS, Features, ISR_RELAY, LOG_REPAIR, NEARBY_READS, OBJECT_STORAGE, SHARE_VERSION,
     STREAMS_VERSION, WITHDRAWAL,
 };
-pub use image::{BrokerInfo, ClusterImage, Entity, Settings, Topic};
 pub use users::{User, Users, acls};
 pub use zones::ClientZones;

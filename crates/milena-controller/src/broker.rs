@@ -37,15 +37,10 @@ pub struct Broker {
     /// Partitions for which this broker remembers a newer state than the API server stores, as after an etcd
     /// restore.
     pub older: Offline,
-    /// Whether the broker's version supports reporting which topics it has in its log directories.
+    /// Whether the broker lists the topics in its log directories. A standalone broker does not.
     pub lists_topics: bool,
-    /// Whether the broker keeps the logs of soft-deleted topics.
+    /// Whether the broker keeps the logs of soft-deleted topics. Only a broker of an unsupported release does not.
     pub keeps_deleted: bool,
-    /// Whether the broker can report its disk usage and traffic.
-    pub tells_usage: bool,
-    /// Whether the broker's version supports KafkaMirrors: it understands the `mirror=` field of partition
-    /// states and reports the status of mirrors.
-    pub follows_mirrors: bool,
     /// Topics that are to be deleted permanently at this broker's request, instead of staying soft-deleted.
     pub deleted_for_good: PermanentDeletions,
 }

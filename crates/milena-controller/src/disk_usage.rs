@@ -55,7 +55,7 @@ impl DiskUsage {
 
     /// Starts a poll if `interval` has passed, or if a new broker has not been asked yet.
     pub(crate) fn poll_every(&mut self, interval: Option<SignedDuration>, brokers: &Brokers, now: Timestamp) {
-        self.interval = interval.filter(|_| brokers.len() > 1 && brokers.values().any(|it| it.tells_usage));
+        self.interval = interval.filter(|_| brokers.len() > 1);
         let is_due = self.interval.is_some_and(|interval| now.duration_since(self.last_poll) >= interval);
         let is_new = |id| brokers.len() > 1 && !self.reports.contains_key(&id) && !self.asked.contains(&id);
         if self.pending.is_empty() && (is_due || reporting(brokers, Liveness::Alive).any(is_new)) {
@@ -151,9 +151,9 @@ impl DiskUsage {
     }
 }
 
-/// Returns the brokers that can report their usage, and whose liveness is `worst` or better.
+/// Returns the brokers whose liveness is `worst` or better.
 fn reporting(brokers: &Brokers, worst: Liveness) -> impl Iterator<Item = i32> {
-    brokers.iter().filter(move |(_, it)| it.tells_usage && it.liveness <= worst).map(|(id, _)| *id)
+    brokers.iter().filter(move |(_, it)| it.liveness <= worst).map(|(id, _)| *id)
 }
 
 /// Returns the bytes that a broker may receive, or `None` if it does not know its volumes yet.

@@ -195,21 +195,6 @@ impl Leases {
         seen.changed |= others_are_stuck && seen.is_stuck(now);
     }
 
-    /// Returns whether a broker's Lease renewal is overdue, or its last renewal came late.
-    #[must_use]
-    pub fn is_held_up(&self, broker: i32, now: Instant) -> bool {
-        let is_held_up =
-            |seen: &LeaseState| seen.unrenewed(now) >= OVERDUE || seen.renewed_late == Some(seen.renewed);
-        self.seen.get(&broker).is_some_and(is_held_up)
-    }
-
-    /// Returns whether the broker's process is known to have exited, without relying on the expiry of its
-    /// Lease. See [`Leases::gone`].
-    #[must_use]
-    pub fn is_gone(&self, broker: i32) -> bool {
-        self.seen.get(&broker).is_some_and(|seen| seen.gone.is_some())
-    }
-
     /// Returns the time of the broker's last Lease renewal or probe response, or `None` if it has exited.
     #[must_use]
     pub fn last_sign_of_life(&self, broker: i32) -> Option<Instant> {

@@ -72,6 +72,6 @@ pub use controller::{Controller, Removal};
 pub use disruption::Evictable;
 pub use election_requests::HandledElectionRequest;
 pub use load_balancing::{BalanceStatus, MOVE_REASONS};
-pub use milena_cluster_protocol::log_ends::{Histories, History};
+pub use milena_cluster_protocol::log_ends;
 pub use plan::{ChunkWrite, HandledAnnotation, Note, PartitionRun, Plan, StatusWrite, Summary};
 pub use reassignments::RebalanceStatus;

@@ -368,7 +368,6 @@ impl ClusterView<'_> {
                 .filter(|ids| !ids.is_empty())
         };
         let liveness = |id: i32| self.brokers.get(&id).map_or(Liveness::Dead, |broker| broker.liveness);
-        let is_old = |id: i32| self.brokers.get(&id).is_some_and(|broker| !broker.tells_usage);
         let leaving = || {
             let leaving: Vec<i32> =
                 self.chunks.load().ids().filter(|id| self.cluster.is_leaving(*id)).collect();
@@ -379,7 +378,6 @@ impl ClusterView<'_> {
             .or_else(|| self.cluster.paused.then_some(Blocker::Paused))
             .or_else(|| those(&|id| liveness(id) == Liveness::Dead).map(Blocker::Down))
             .or_else(|| those(&|id| liveness(id) == Liveness::Unknown).map(|_| Blocker::Measuring))
-            .or_else(|| those(&is_old).map(Blocker::Old))
             .or_else(|| self.is_being_restored().then_some(Blocker::Restored))
             .or_else(leaving)
             .or_else(|| those(&|id| !settled.contains(&id)).map(Blocker::Joining))

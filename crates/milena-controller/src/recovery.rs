@@ -9,7 +9,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
-use milena_cluster_protocol::log_ends::{Deletion, Deletions, Histories, History};
+use milena_cluster_protocol::log_ends::{self, Deletion, History, PartitionRequest};
 use milena_crds::partition::{Generation, Member, PartitionKey, PartitionState, Report};
 
 use crate::broker::{Broker, Brokers, Liveness};
@@ -27,8 +27,7 @@ pub(crate) struct Recovery {
     epochs: (i32, i32),
     /// The brokers to ask for their log end.
     replicas: Vec<i32>,
-    /// Each broker's report and history.
-    reports: BTreeMap<i32, (Report, History)>,
+    reports: BTreeMap<i32, log_ends::Report>,
     wait: Wait,
     /// The winner, and a deletion that it must apply before it is elected.
     missed_deletion: Option<(i32, Deletion)>,
@@ -49,8 +48,8 @@ pub(crate) type Recoveries = BTreeMap<u32, BTreeMap<PartitionKey, Recovery>>;
 impl Recovery {
     /// Returns a broker's report, unless the report and the broker's Lease disagree on the log generation.
     fn report(&self, id: i32, brokers: &Brokers) -> Option<Report> {
-        let (report, _) = self.reports.get(&id)?;
-        (report.generation == brokers.get(&id)?.generation).then_some(*report)
+        let report = self.reports.get(&id)?.position;
+        (report.generation == brokers.get(&id)?.generation).then_some(report)
     }
 
     /// Returns the live brokers that have yet to report.
@@ -67,15 +66,15 @@ impl Recovery {
     /// Returns whether another replica knows of a later deletion than the winner. The winner is then asked to apply
     /// it and to report again, so that it never serves the deleted records.
     pub(crate) fn request_missed_deletion(&mut self, winner: Option<i32>) -> bool {
-        let latest = self.reports.values().filter_map(|(_, history)| history.deletion()).max();
-        let known = winner.and_then(|id| self.reports.get(&id)?.1.deletion());
+        let latest = self.reports.values().filter_map(|report| report.history.deletion()).max();
+        let known = winner.and_then(|id| self.reports.get(&id)?.history.deletion());
         self.missed_deletion = winner.zip(latest).filter(|_| known.is_some() && known < latest);
         self.missed_deletion.is_some()
     }
 
     /// Returns the highest leader epoch that a replica has promised to reject.
     fn refused_epoch(&self) -> i32 {
-        self.reports.values().map(|(report, _)| report.refuses).fold(self.epochs.0, i32::max)
+        self.reports.values().map(|report| report.position.refuses).fold(self.epochs.0, i32::max)
     }
 
     fn start_timeout(&mut self, now: Timestamp) {
@@ -163,7 +162,7 @@ impl Election<'_> {
         let mut longer = Vec::new();
         for id in self.candidates() {
             match recovery.report(id, self.brokers).zip(recovery.reports.get(&id)) {
-                Some((log, (_, history))) if extends(&log, history, &longest) => longer.push((id, log)),
+                Some((log, report)) if extends(&log, &report.history, &longest) => longer.push((id, log)),
                 None if recovery.wait != Wait::Expired => return None,
                 _ => {}
             }
@@ -262,50 +261,31 @@ fn longest_log(candidates: &[(i32, Report)]) -> Option<(i32, Report)> {
 }
 
 impl Controller {
-    /// Returns the log end offsets that elections still need, as the partitions to ask each broker
-    /// about. Each partition comes with a leader epoch: the broker must reject that epoch and all lower ones
-    /// once it has responded. Call this again until the result is empty.
+    /// Returns the log end offsets that elections still need, as the partitions to ask each broker about. Call
+    /// this again until the result is empty.
     #[must_use]
-    pub fn wanted_log_ends(&self) -> BTreeMap<i32, Vec<(PartitionKey, i32)>> {
-        let mut wanted: BTreeMap<i32, Vec<(PartitionKey, i32)>> = BTreeMap::new();
+    pub fn wanted_log_ends(&self) -> BTreeMap<i32, Vec<(PartitionKey, PartitionRequest)>> {
+        let mut wanted: BTreeMap<i32, Vec<_>> = BTreeMap::new();
         for (key, recovery) in self.planner.recoveries.values().flatten() {
             for id in recovery.awaited(&self.inputs.brokers) {
-                wanted.entry(id).or_default().push((*key, recovery.epochs.0));
+                let (leader_epoch, missed_deletion) = (recovery.epochs.0, recovery.deletion_for(id));
+                wanted
+                    .entry(id)
+                    .or_default()
+                    .push((*key, PartitionRequest { leader_epoch, missed_deletion }));
             }
         }
         wanted
     }
 
-    /// Returns the deletions to send to a broker with the request for [`Controller::wanted_log_ends`].
-    #[must_use]
-    pub fn missed_deletions(&self, broker: i32) -> Deletions {
-        let recoveries = self.planner.recoveries.values().flatten();
-        recoveries.filter_map(|(key, recovery)| Some((*key, recovery.deletion_for(broker)?))).collect()
-    }
-
     /// Applies a broker's log end report for a partition. A response to a request for an older state is
     /// ignored.
-    pub fn apply_log_end(&mut self, broker: i32, key: PartitionKey, report: Report) {
-        self.apply_log_positions(broker, [(key, report)].into(), &Histories::new());
-    }
-
-    /// Like [`Controller::apply_log_end`], for several partitions and with the histories that the broker
-    /// has reported.
-    pub fn apply_log_positions(
-        &mut self,
-        broker: i32,
-        reports: BTreeMap<PartitionKey, Report>,
-        histories: &Histories,
-    ) {
-        for (key, report) in reports {
-            for (chunk, recoveries) in &mut self.planner.recoveries {
-                let Some(recovery) = recoveries.get_mut(&key) else { continue };
-                if report.refuses >= recovery.epochs.0 {
-                    recovery
-                        .reports
-                        .insert(broker, (report, histories.get(&key).cloned().unwrap_or_default()));
-                    self.planner.dirty_chunks.insert(*chunk);
-                }
+    pub fn apply_log_end(&mut self, broker: i32, key: PartitionKey, report: log_ends::Report) {
+        for (chunk, recoveries) in &mut self.planner.recoveries {
+            let Some(recovery) = recoveries.get_mut(&key) else { continue };
+            if report.position.refuses >= recovery.epochs.0 {
+                recovery.reports.insert(broker, report.clone());
+                self.planner.dirty_chunks.insert(*chunk);
             }
         }
     }

@@ -82,6 +82,7 @@ mod tests {
             rack: None,
             pod_ip: None,
             alive: true,
+            is_withdrawn: false,
             offline: Arc::default(),
             features: Default::default(),
             internal: None,

@@ -30,6 +30,7 @@ pub fn broker_info(alive: bool) -> BrokerInfo {
         pod_ip: None,
         rack: None,
         alive,
+        is_withdrawn: false,
         offline: Arc::default(),
         features: Default::default(),
         internal: None,

@@ -21,7 +21,6 @@ condition_types! {
     TOPICS_RECOVERED = "TopicsRecovered", PARTITIONS_RECOVERED = "PartitionsRecovered" => "Records that restored resources do not refer to.",
     BROKERS_APART = "BrokersApart" => "Whether each broker has its own node.",
     MEMBERS = "Members" => "Whether brokers authenticate each other.",
-    OTHER_OPERATOR = "OtherOperator" => "A check for another operator.",
     CAUGHT_UP = "CaughtUp" => "Whether the lag is low enough for a cutover or failback.",
     REQUESTS = "Requests" => "Annotations that were ignored.",
     CONTROL_PLANE = "ControlPlane", CONNECTION = "Connection" => "In `milena health`: a broker cannot use the API server, or does not respond.",

@@ -90,7 +90,6 @@ reasons! {
         Measuring => "Brokers have not reported their load yet.",
         [WaitingForBrokers] => "A broker is down, catching up, joining, draining or not responding.",
         WaitingForPartitions => "Partitions are moving for another reason, or have no leader.",
-        OlderBrokers => "A broker's release cannot report its load.",
     }
     "KafkaCluster: Rebalanced" {
         RebalancePending => "The plan is being computed, or waits for brokers or for other moves.",
@@ -141,7 +140,6 @@ reasons! {
         SharedNode => "Brokers share a node.",
         [Paused] => "Spec changes are not applied. Elections continue.",
         Known => "All brokers authenticate each other with keys.",
-        Asking => "An operator is checking whether another one manages this cluster.",
     }
     "KafkaUser" {
         [ClusterNotFound] => "The KafkaCluster does not exist.",
@@ -175,7 +173,6 @@ reasons! {
         [ClusterNotFound] => "The KafkaCluster does not exist.",
         InvalidSource => "A Secret or setting in `spec.source` is missing or unusable.",
         UnknownSourceConfig => "`spec.source` has a config key that no Kafka client knows.",
-        BrokersTooOld => "A broker's release does not support mirrors.",
         [WaitingForBrokers PartitionsOffline] => "A broker has not reported, or a partition has no leader.",
         TopicsClaimedTwice GroupsClaimedTwice => "Two mirrors match the same topics, groups or transactional IDs.",
         SourceIsThisCluster => "The source has this cluster's ID.",
@@ -253,7 +250,6 @@ reasons! {
         WaitingForRegistry => "No broker has responded yet.",
         [ClusterNotFound] => "The KafkaCluster does not exist.",
         NoRegistry => "The cluster has no schema registry.",
-        [BrokersTooOld] => "The brokers' release has no schema registry.",
         InvalidSchema => "The text is not a valid schema of `spec.type`.",
         Incompatible => "The change violates the subject's compatibility level.",
         ReferenceNotFound => "A referenced subject or version does not exist.",

@@ -23,6 +23,7 @@ use std::{
 
 use k8s_openapi::jiff::Timestamp;
 use kafka_protocol::ResponseError;
+use milena_cluster_protocol::log_ends;
 use milena_control::{
     Refusal,
     cluster::{BrokerInfo, ClusterImage},
@@ -31,7 +32,7 @@ use milena_control::{
 use milena_controller::{Broker, Liveness, mirrors::Reports};
 use milena_crds::{
     KafkaCluster,
-    partition::{Generation, Member, PartitionKey, Report},
+    partition::{Generation, Member, PartitionKey},
     settings::Config,
 };
 use milena_storage::LogDirs;
@@ -154,8 +155,6 @@ impl Standalone {
             lists_topics: false,
             node: None,
             keeps_deleted: true,
-            tells_usage: true,
-            follows_mirrors: true,
             deleted_for_good: Default::default(),
         };
         store.set_broker(id, info, broker);
@@ -256,9 +255,8 @@ impl Standalone {
     }
 
     /// Returns the log end offsets that the controller needs from each broker to elect leaders after all
-    /// in-sync replicas may have lost records. Each partition is listed with a leader epoch: once the broker
-    /// has reported its offset, it must reject that epoch and all lower epochs.
-    pub fn wanted_log_ends(&self) -> BTreeMap<i32, Vec<(PartitionKey, i32)>> {
+    /// in-sync replicas may have lost records.
+    pub fn wanted_log_ends(&self) -> BTreeMap<i32, Vec<(PartitionKey, log_ends::PartitionRequest)>> {
         self.store.lock().controller().wanted_log_ends()
     }
 
@@ -272,24 +270,12 @@ impl Standalone {
         self.store.lock().controller().apply_usage(usage);
     }
 
-    /// Returns the deletions that a broker must apply before it reports its log end offsets.
-    pub fn missed_deletions(&self, broker: i32) -> milena_cluster_protocol::log_ends::Deletions {
-        self.store.lock().controller().missed_deletions(broker)
-    }
-
     /// Records a broker's log ends for the next [`Standalone::decide`].
-    pub fn apply_log_ends(&self, broker: i32, reports: BTreeMap<PartitionKey, Report>) {
-        self.apply_log_positions(broker, reports, &BTreeMap::new());
-    }
-
-    /// Records a broker's log ends and histories for the next [`Standalone::decide`].
-    pub fn apply_log_positions(
-        &self,
-        broker: i32,
-        reports: BTreeMap<PartitionKey, Report>,
-        histories: &milena_controller::Histories,
-    ) {
-        self.store.lock().controller().apply_log_positions(broker, reports, histories);
+    pub fn apply_log_ends(&self, response: log_ends::Response) {
+        let mut store = self.store.lock();
+        for (key, report) in response.reports {
+            store.controller().apply_log_end(response.broker, key, report);
+        }
     }
 
     /// Applies objects like `kubectl apply`, and returns a line for each one that changed.

@@ -8,7 +8,7 @@ use milena_cluster_protocol::{
     Endpoint, PublicKey,
     introduction::members::{Members, Registration},
 };
-use milena_crds::{KafkaPartitions, names};
+use milena_crds::KafkaPartitions;
 
 use super::Brokers;
 use super::lease::{ParsedLease, PublishedState};
@@ -20,20 +20,15 @@ pub struct Process {
     pub epoch: i64,
     /// IP address of the broker's pod.
     pub pod_ip: Option<String>,
-    /// Internal port and public key. None for brokers that run Milena's first release.
+    /// Internal port and public key. None if they are not known.
     pub internal: Option<Endpoint>,
-    /// Whether the broker forwards the operator's requests to its schema registry.
-    pub serves_schemas: bool,
-    /// Whether the broker hands over its ISR changes on request.
-    pub relays_isr: bool,
 }
 
 impl Process {
-    /// Returns the address for the operator's requests. Brokers that run Milena's first release receive them
-    /// on the client port.
-    pub fn address(&self) -> Option<SocketAddr> {
-        let port = self.internal.map_or(names::KAFKA_PORT, |endpoint| endpoint.port);
-        Some(SocketAddr::new(self.pod_ip.as_deref()?.parse().ok()?, port))
+    /// Returns the address of the broker's internal port and its key, if both are known.
+    pub fn target(&self) -> Option<(SocketAddr, Endpoint)> {
+        let endpoint = self.internal?;
+        Some((SocketAddr::new(self.pod_ip.as_deref()?.parse().ok()?, endpoint.port), endpoint))
     }
 }
 
@@ -47,9 +42,8 @@ pub struct UnverifiedBroker {
     pub epoch: i32,
     /// The IP address of the broker's pod.
     pub address: IpAddr,
-    /// The port for broker and operator traffic, according to the broker's Lease. None if the Lease says that
-    /// the broker runs Milena's first release, which has no such port.
-    pub port: Option<u16>,
+    /// The internal port, according to the broker's Lease.
+    pub port: u16,
 }
 
 /// Pending changes to the membership object, which lists the public keys and addresses of a cluster's
@@ -88,30 +82,23 @@ impl Brokers {
         self.parsed_leases().filter_map(missing_key).collect()
     }
 
-    /// Returns whether the broker's Lease has no internal endpoint, which means that it runs version 0.1.0.
-    pub fn runs_first_release(&self, broker: i32) -> bool {
-        self.parsed_leases().any(|(id, parsed)| id == broker && parsed.published.internal.is_none())
-    }
-
     /// Returns the process of each broker. A broker that has not registered in the membership object gets no
     /// address, because the address and key in its Lease could be an attacker's.
     pub fn processes(&self) -> BTreeMap<i32, Process> {
-        let process =
-            |id: i32, published @ PublishedState { epoch, pod_ip, internal, .. }: &PublishedState| {
-                // Use the broker's entry in the membership object only if the entry has the broker's current
-                // epoch or its current pod's address. Other entries may be outdated: a membership object that
-                // was restored from a backup has the addresses of the original cluster's pods.
-                let address = self.records.get(&id).and_then(|record| record.address);
-                let is_current =
-                    |known: &&Registration| i64::from(known.epoch) == *epoch || known.address == address;
-                let (pod_ip, internal) = match self.members.brokers.get(&id).filter(is_current) {
-                    _ if !self.are_members_known => (pod_ip.clone(), *internal),
-                    Some(known) => (known.address.map(|address| address.to_string()), known.endpoint),
-                    None => (None, None),
-                };
-                let PublishedState { serves_schemas, relays_isr, .. } = *published;
-                Process { epoch: *epoch, pod_ip, internal, serves_schemas, relays_isr }
+        let process = |id: i32, PublishedState { epoch, pod_ip, internal, .. }: &PublishedState| {
+            // Use the broker's entry in the membership object only if the entry has the broker's current
+            // epoch or its current pod's address. Other entries may be outdated: a membership object that
+            // was restored from a backup has the addresses of the original cluster's pods.
+            let address = self.records.get(&id).and_then(|record| record.address);
+            let is_current =
+                |known: &&Registration| i64::from(known.epoch) == *epoch || known.address == address;
+            let (pod_ip, internal) = match self.members.brokers.get(&id).filter(is_current) {
+                _ if !self.are_members_known => (pod_ip.clone(), *internal),
+                Some(known) => (known.address.map(|address| address.to_string()), known.endpoint),
+                None => (None, None),
             };
+            Process { epoch: *epoch, pod_ip, internal }
+        };
         self.parsed_leases().map(|(id, parsed)| (id, process(id, &parsed.published))).collect()
     }
 
@@ -125,9 +112,7 @@ impl Brokers {
     /// (`<cluster>-members`), according to the KafkaCluster's status. Once they have, the operator trusts
     /// only those keys and ignores the keys in Leases.
     pub fn set_members_known(&mut self, are_known: bool) {
-        let were_known = std::mem::replace(&mut self.are_members_known, are_known);
-        self.members_condition_removals =
-            self.members_condition_removals.saturating_add(u32::from(were_known && !are_known));
+        self.are_members_known = are_known;
     }
 
     /// Returns whether the membership object (`<cluster>-members`) already lists the broker with the address,
@@ -167,12 +152,11 @@ impl Brokers {
         self.records.iter().filter_map(|(id, record)| {
             let published = &record.parsed.as_ref().filter(|parsed| parsed.published.is_held)?.published;
             let (known, address) = (self.members.brokers.get(id), record.address?);
-            let key = |endpoint: Option<Endpoint>| endpoint.map(|endpoint| endpoint.key);
+            let Endpoint { port, key } = published.internal?;
             let is_known = known.is_some_and(|known| {
-                known.address == Some(address) && key(known.endpoint) == key(published.internal)
+                known.address == Some(address) && known.endpoint.is_some_and(|known| known.key == key)
             });
             let epoch = i32::try_from(published.epoch).ok()?;
-            let port = published.internal.map(|endpoint| endpoint.port);
             (!is_known).then_some(UnverifiedBroker { broker: *id, epoch, address, port })
         })
     }

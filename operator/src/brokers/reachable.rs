@@ -140,11 +140,8 @@ impl Brokers {
     ) -> Vec<(i32, RoutingChange)> {
         // If all brokers are silent, the fault may be on the operator's side, and clients have no alternative.
         let has_survivor = self.records.values().any(BrokerState::seems_up);
-        // Brokers of 0.2.1 and earlier would send clients to a withdrawn broker that returns without the operator.
-        let mut leases = self.records.values().filter_map(|record| record.parsed.as_ref());
-        let is_supported = leases.all(|lease| lease.published.hides_withdrawn || !lease.published.is_held);
         let next_change = |(id, record): (&i32, &BrokerState)| {
-            let should_withdraw = is_supported && has_survivor && record.is_silent(now) && !leads(*id);
+            let should_withdraw = has_survivor && record.is_silent(now) && !leads(*id);
             Some((*id, record.next_routing_change(should_withdraw, operator)?))
         };
         self.records.iter().filter_map(next_change).collect()

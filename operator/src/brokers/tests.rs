@@ -23,7 +23,7 @@ pub fn lease(broker: i32, epoch: i32, renewed: u32) -> Lease {
             "annotations": {
                 "milena.dev/log-generation": "9f2c41d7-0",
                 "milena.dev/pod-ip": "127.0.0.1",
-                "milena.dev/version": "0.1.0",
+                "milena.dev/version": "0.2.2",
             },
         },
         "spec": {
@@ -80,14 +80,7 @@ fn broker_that_waits_for_a_bucket_decision_gets_no_partitions() {
     for (status, blocked, expected) in [
         ("Denied: any wording", Some("1 true"), Liveness::Unknown),
         (unchecked, Some("1 false"), Liveness::Alive),
-        // Brokers up to 0.2.1.
-        (unchecked, None, Liveness::Unknown),
-        ("BackupsFound: message", None, Liveness::Unknown),
-        ("CannotBegin: message", None, Liveness::Unknown),
-        ("Restoring: message", None, Liveness::Alive),
-        // After a downgrade, the annotation of the previous process remains.
         ("Ready", Some("0 true"), Liveness::Alive),
-        (unchecked, Some("0 false"), Liveness::Unknown),
     ] {
         let (mut brokers, mut waiting) = (running(), lease(0, 1, 1));
         let annotations = waiting.metadata.annotations.as_mut().unwrap();
@@ -219,7 +212,7 @@ fn reachable_label_follows_pod_termination() {
     goes.metadata.labels = None;
     assert!(!brokers.apply_pod("demo", &goes, SECOND), "the label is already removed");
     goes.metadata.deletion_timestamp = None;
-    assert!(brokers.apply_pod("demo", &goes, SECOND), "a pod created by an older operator needs the label");
+    assert!(brokers.apply_pod("demo", &goes, SECOND), "a running pod needs the label");
 }
 
 #[test]
@@ -237,10 +230,10 @@ fn invalid_leases_are_ignored() {
 #[test]
 fn version_is_reported_only_if_uniform() {
     let mut brokers = running();
-    assert_eq!(brokers.version(&[0].into()).as_deref(), Some("0.1.0"));
+    assert_eq!(brokers.version(&[0].into()).as_deref(), Some("0.2.2"));
     assert_eq!(brokers.version(&[0, 1].into()), None, "one is missing");
     let mut newer = lease(1, 1, 0);
-    newer.metadata.annotations.as_mut().unwrap().insert("milena.dev/version".to_owned(), "0.2.0".to_owned());
+    newer.metadata.annotations.as_mut().unwrap().insert("milena.dev/version".to_owned(), "0.3.0".to_owned());
     brokers.apply_lease("demo", &newer, true, Duration::ZERO);
     assert_eq!(brokers.version(&[0, 1].into()), None, "they differ");
     assert_eq!(brokers.version(&[].into()), None);
@@ -399,21 +392,19 @@ fn operator_key_is_published_once_per_epoch() {
 }
 
 #[test]
-fn broker_without_key_uses_client_port() {
+fn broker_without_a_key_for_its_epoch_is_not_contacted() {
     let mut brokers = running();
-    let address = |brokers: &Brokers| brokers.processes()[&0].address().unwrap().to_string();
-    assert_eq!(address(&brokers), "127.0.0.1:9092");
+    let address =
+        |brokers: &Brokers| brokers.processes()[&0].target().map(|(address, _)| address.to_string());
+    assert_eq!(address(&brokers), None);
     let mut newer = lease(0, 2, 1);
     let note = format!("epoch=2 port=9091 key={}", "5c".repeat(32));
     newer.metadata.annotations.as_mut().unwrap().insert("milena.dev/internal-endpoint".to_owned(), note);
     brokers.apply_lease("demo", &newer, true, SECOND);
-    assert_eq!(address(&brokers), "127.0.0.1:9091");
-    // The broker is downgraded to Milena's first release, which has no internal port, and acquires the Lease
-    // again. It does not remove the `internal-endpoint` annotation, so the operator must ignore that
-    // annotation.
+    assert_eq!(address(&brokers).as_deref(), Some("127.0.0.1:9091"));
     newer.spec.as_mut().unwrap().lease_transitions = Some(3);
     brokers.apply_lease("demo", &newer, true, SECOND);
-    assert_eq!(address(&brokers), "127.0.0.1:9092");
+    assert_eq!(address(&brokers), None);
 }
 
 #[test]
@@ -465,23 +456,22 @@ fn registration_overrides_lease_address_and_key() {
     let process = |brokers: &Brokers| {
         let process = &brokers.processes()[&0];
         (
-            process.address().map(|address| address.to_string()),
+            process.target().map(|(address, _)| address.to_string()),
             process.internal.map(|endpoint| endpoint.key.to_string()),
         )
     };
     assert_eq!(
         process(&brokers),
         (Some("127.0.0.1:9099".to_owned()), Some(strangers)),
-        "an upgrade has just begun"
+        "the members are not registered yet"
     );
     brokers.set_members_known(true);
     assert_eq!(process(&brokers), (None, None), "the broker is not registered");
     let registration = format!("epoch=1 address=10.0.0.5 port=9091 key={own}");
     brokers.apply_members(Some(&members(&[("milena.dev/broker-0", &registration)])));
     assert_eq!(process(&brokers), (Some("10.0.0.5:9091".to_owned()), Some(own)));
-    // A broker of Milena's first release is registered without an internal port or key.
     brokers.apply_members(Some(&members(&[("milena.dev/broker-0", "epoch=1 address=10.0.0.5")])));
-    assert_eq!(process(&brokers), (Some("10.0.0.5:9092".to_owned()), None));
+    assert_eq!(process(&brokers), (None, None), "the registration has no key");
 }
 
 #[test]
@@ -494,11 +484,12 @@ fn restored_objects_do_not_point_to_original_brokers() {
     };
     let mut brokers = Brokers::default();
     brokers.set_members_known(true);
-    brokers.apply_members(Some(&members(&[("milena.dev/broker-0", "epoch=1 address=10.0.0.5")])));
+    let registration = format!("epoch=1 address=10.0.0.5 port=9091 key={}", "5c".repeat(32));
+    brokers.apply_members(Some(&members(&[("milena.dev/broker-0", &registration)])));
     brokers.apply_lease("demo", &in_clone("demo-broker-0.first.svc:9092", 1), true, SECOND);
     assert!(brokers.processes().is_empty());
     brokers.apply_lease("demo", &in_clone("demo-broker-0.clone.svc:9092", 2), true, SECOND);
-    assert_eq!(brokers.processes()[&0].address(), None);
+    assert_eq!(brokers.processes()[&0].target(), None);
 }
 
 #[test]
@@ -519,9 +510,7 @@ fn changed_key_must_be_verified() {
     let unverified =
         |epoch, port| vec![UnverifiedBroker { broker: 0, epoch, address: "10.0.0.5".parse().unwrap(), port }];
     let missing = brokers.membership_changes(operator, &[0].into());
-    assert!(
-        missing.operator && missing.unverified == unverified(1, Some(9091)) && !brokers.has_all_members()
-    );
+    assert!(missing.operator && missing.unverified == unverified(1, 9091) && !brokers.has_all_members());
 
     let known = format!("epoch=1 address=10.0.0.5 port=9091 key={key}");
     brokers.apply_members(Some(&members(&[("milena.dev/operator", &mine), ("milena.dev/broker-0", &known)])));
@@ -530,14 +519,14 @@ fn changed_key_must_be_verified() {
     brokers.apply_lease("demo", &parsed(2, Some(&next)), true, SECOND);
     assert_eq!(
         brokers.membership_changes(operator, &[0].into()).unverified,
-        unverified(2, Some(9091)),
+        unverified(2, 9091),
         "another process"
     );
     brokers.apply_lease("demo", &parsed(3, None), true, SECOND);
     assert_eq!(
         brokers.membership_changes(operator, &[0].into()).unverified,
-        unverified(3, None),
-        "of the first release"
+        [],
+        "a broker without a key cannot be verified"
     );
     brokers.remove_pod("demo", "demo-0", SECOND);
     assert!(brokers.membership_changes(operator, &[].into()).departed.is_empty(), "its Lease is still held");

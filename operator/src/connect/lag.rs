@@ -19,8 +19,8 @@ const METRICS_TIMEOUT: Duration = Duration::from_secs(3);
 /// Returns the lag per group, from all brokers that respond.
 pub async fn read(cluster: &Handle) -> BTreeMap<String, i64> {
     let processes = cluster.state().brokers.processes();
-    let addresses = processes.values().filter_map(|process| process.address());
-    let requested = addresses.map(|address| {
+    let addresses = processes.values().filter_map(|process| process.target());
+    let requested = addresses.map(|(address, _)| {
         let to = SocketAddr::new(address.ip(), names::HTTP_PORT);
         timeout(METRICS_TIMEOUT, rest::send(to, Method::GET, "/metrics", None))
     });

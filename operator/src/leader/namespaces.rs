@@ -2,7 +2,7 @@
 //! other's pod templates forever.
 //!
 //! A Lease in each namespace names the installation, regardless of which replica is the leader. Any other
-//! installation stays passive in that namespace, reports that, and takes over once the Lease expires.
+//! installation stays passive in that namespace, reports that, and acquires the Lease once it expires.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
@@ -18,9 +18,8 @@ use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep};
 
 use super::claim::{self, Claim, ObservedLease};
-use super::{WATCHES_ALL, held_by, legacy_operator};
+use super::{WATCHES_ALL, held_by};
 use crate::api::{Scope, with_timeout};
-use crate::cluster::is_paused;
 use crate::context::Context;
 use crate::error::Error;
 use crate::state::Handle;
@@ -37,12 +36,8 @@ const DURATION: Duration = Duration::from_secs(20);
 const PERIOD: Duration = Duration::from_secs(3);
 /// Delay before retrying a failed attempt to acquire or renew a namespace's Lease.
 const CLAIM_RETRY_DELAY: Duration = Duration::from_secs(1);
-/// How long to wait for a sign of another operator installation before managing a namespace.
-const DETECTION_TIME: Duration = Duration::from_secs(3);
-/// Number of times that a KafkaCluster's `Members` condition must disappear before the operator suspects that
-/// another operator is overwriting the status. It is 3 because restoring the KafkaCluster from a backup can
-/// also remove the condition once or twice.
-const CONTESTED_REMOVALS: u32 = 3;
+/// Time that an older installation gets to acquire the Lease of a new namespace first.
+const HEAD_START: Duration = Duration::from_secs(3);
 /// Interval for repeating the Event that says that another operator manages the namespace. It is repeated
 /// because Events expire after an hour.
 const EVENT_REPEAT_INTERVAL: Duration = Duration::from_secs(600);
@@ -140,16 +135,6 @@ impl NamespaceClaims {
     }
 }
 
-/// Another operator that manages the namespace.
-#[derive(Clone, Debug, PartialEq, Eq)]
-enum OtherOperator {
-    /// An operator that holds the namespace's Lease. The value identifies that operator by the namespace and
-    /// name of its leader election Lease, which match those of its Deployment.
-    Named(String),
-    /// An operator of version 0.1.0.
-    Legacy,
-}
-
 /// Acquires and renews the Lease that lets this installation manage one namespace.
 struct Claimant {
     api: Api<Lease>,
@@ -159,8 +144,8 @@ struct Claimant {
     operator: String,
     ours: watch::Sender<bool>,
     seen: Option<ObservedLease>,
-    /// The operator that this installation yields to.
-    other: Option<OtherOperator>,
+    /// The installation that this one yields to, by the namespace and name of its leader election Lease.
+    other: Option<String>,
     /// When the last Event about yielding to another operator was published, by KafkaCluster UID.
     last_events: HashMap<String, Instant>,
 }
@@ -180,9 +165,6 @@ impl Claimant {
         loop {
             let leads = *leader.borrow_and_update();
             let wait = match self.claim(leads).await {
-                // An operator of version 0.1.0 manages the namespace. Check less often whether it is still
-                // there, because each check causes two writes to a KafkaCluster's status.
-                Ok(()) if self.other == Some(OtherOperator::Legacy) => DURATION / 2,
                 Ok(()) | Err(Error::NotFound) => PERIOD,
                 // The Lease cannot be created, because of a quota or because the namespace is terminating.
                 // Manage the namespace without the Lease, because its partitions still need leader elections.
@@ -220,11 +202,10 @@ impl Claimant {
         // hold it.
         let lease = with_timeout(self.api.get_opt(LEASE)).await.map_err(|_| Error::Timeout)?;
         let spec = lease.as_ref().and_then(|lease| lease.spec.clone()).unwrap_or_default();
-        let is_contested = self.is_contested(leads);
         let is_new = match claim::decide(&self.operator, &spec, seen, Instant::now().into_std(), DURATION) {
             Claim::Wait(seen) => {
                 self.seen = Some(seen);
-                self.yield_to(OtherOperator::Named(spec.holder_identity.unwrap_or_default())).await;
+                self.yield_to(spec.holder_identity.unwrap_or_default()).await;
                 return Ok(());
             }
             claim if !leads => {
@@ -233,17 +214,8 @@ impl Claimant {
             }
             claim => claim == Claim::Take,
         };
-        let is_beginning = is_new && !*self.ours.borrow();
-        if is_beginning && lease.is_none() && self.has_older_installation().await {
-            sleep(DETECTION_TIME).await;
-        }
-        if (is_beginning || is_contested) && self.detects_legacy_operator().await? {
-            self.yield_to(OtherOperator::Legacy).await;
-            // If this installation held the namespace's Lease, release it. The installation's leader must
-            // then acquire the Lease again, which makes it check for a 0.1.0 operator first, even if another
-            // replica is the leader by then.
-            let Some(lease) = lease.filter(|_| !is_new) else { return Ok(()) };
-            return self.write(Lease { spec: None, ..lease }).await;
+        if lease.is_none() && !*self.ours.borrow() && self.has_older_installation().await {
+            sleep(HEAD_START).await;
         }
         if !is_new {
             self.activate();
@@ -263,23 +235,6 @@ impl Claimant {
         }
     }
 
-    /// Returns whether another operator seems to be writing the KafkaClusters' statuses, because their
-    /// `Members` condition keeps disappearing. A 0.1.0 operator does that, because it ignores the namespace's
-    /// Lease.
-    fn is_contested(&self, leads: bool) -> bool {
-        let is_active = leads && *self.ours.borrow();
-        let mut is_contested = false;
-        for handle in self.namespaces.clusters(&self.namespace) {
-            let mut state = handle.state();
-            let removals = &mut state.brokers.members_condition_removals;
-            is_contested |= is_active && *removals >= CONTESTED_REMOVALS;
-            if is_contested || !is_active {
-                *removals = 0;
-            }
-        }
-        is_contested
-    }
-
     /// Returns whether an older operator installation also watches all namespaces. If so, that installation
     /// gets the first chance to acquire the Lease of a new namespace.
     async fn has_older_installation(&self) -> bool {
@@ -296,48 +251,18 @@ impl Claimant {
         first.is_some_and(|first| name_of(first) != context.lease)
     }
 
-    /// Returns whether an operator of version 0.1.0 also manages the namespace. The check needs a
-    /// KafkaCluster that has been reconciled before, and returns false if there is none. This operator
-    /// suspends its own reconciles in the namespace during the check.
-    async fn detects_legacy_operator(&self) -> Result<bool, Error> {
-        if !self.context().wait_until_active().await {
-            return Err(Error::NotLeader);
-        }
-        let is_probeable = |cluster: &Arc<KafkaCluster>| {
-            // A KafkaCluster has been reconciled if it has conditions. The presence of a status proves
-            // nothing, because the API server gives even a new KafkaCluster a default status.
-            let was_reconciled = cluster.status.as_ref().is_some_and(|status| !status.conditions.is_empty());
-            was_reconciled && cluster.metadata.deletion_timestamp.is_none() && !is_paused(cluster)
-        };
-        let Some(cluster) = self.kafka_clusters().into_iter().find(is_probeable) else { return Ok(false) };
-        self.ours.send_replace(false);
-        // If an operator of version 0.1.0 was detected before, it may only be restarting. So wait longer for
-        // a sign of it before concluding that it is gone.
-        let patience = if self.other == Some(OtherOperator::Legacy) { DURATION } else { DETECTION_TIME };
-        legacy_operator::is_reconciled_by_other(self.context(), &cluster, patience).await
-    }
-
     fn activate(&mut self) {
         self.ours.send_if_modified(|ours| !std::mem::replace(ours, true));
         if self.other.take().is_some() {
-            tracing::info!(
-                namespace = self.namespace,
-                "the other operator is gone; taking over the namespace"
-            );
+            tracing::info!(namespace = self.namespace, "the other operator is gone; managing the namespace");
         }
     }
 
     /// Stops managing the namespace, and reports why in the log and in an Event on each KafkaCluster.
-    async fn yield_to(&mut self, other: OtherOperator) {
+    async fn yield_to(&mut self, other: String) {
         self.ours.send_replace(false);
-        // Use a different Event action for each case. Events with the same reason and action are merged into
-        // one series, which keeps only the first message.
-        let (which, action) = match &other {
-            OtherOperator::Named(name) => (name.as_str(), "StandBack"),
-            OtherOperator::Legacy => ("version 0.1.0", "GiveWay"),
-        };
         let note = format!(
-            "The operator {} is on standby: another operator ({which}) manages the namespace {}. It takes \
+            "The operator {} is on standby: another operator ({other}) manages the namespace {}. It takes \
              over when the other operator is uninstalled. To run both, give them watchNamespaces that do \
              not overlap",
             self.operator, self.namespace
@@ -355,7 +280,13 @@ impl Claimant {
             if !self.last_events.contains_key(&uid) {
                 let about = cluster.object_ref(&());
                 self.context()
-                    .publish_event(&about, EventType::Warning, Reason::OtherOperator, action, note.clone())
+                    .publish_event(
+                        &about,
+                        EventType::Warning,
+                        Reason::OtherOperator,
+                        "StandBack",
+                        note.clone(),
+                    )
                     .await;
                 self.last_events.insert(uid, Instant::now());
             }

@@ -89,8 +89,6 @@ mod tests {
             older: Default::default(),
             lists_topics: true,
             keeps_deleted: true,
-            tells_usage: true,
-            follows_mirrors: true,
             deleted_for_good: Default::default(),
         };
         (0..6).map(|id| (id, broker(id))).collect()

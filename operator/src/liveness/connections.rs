@@ -2,7 +2,7 @@
 //! This is known long before the Lease expires. The connection also carries the broker's ISR changes.
 
 use std::collections::BTreeMap;
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -51,16 +51,17 @@ impl Connections {
             keep
         });
         for (broker, process) in processes {
-            if let (false, Some(address)) = (self.held.contains_key(broker), process.address()) {
-                let gone = (*broker, process.epoch);
-                let auth = process
-                    .internal
-                    .map(|endpoint| (self.identity.clone(), endpoint, self.connected.clone()));
+            if let (false, Some((address, endpoint))) = (self.held.contains_key(broker), process.target()) {
                 let confirmer = Confirmer::default();
-                let relay_to = process.relays_isr.then(|| Arc::clone(handle));
-                let exits = self.exits.clone();
-                let task =
-                    tokio::spawn(keep_connected(gone, address, auth, relay_to, confirmer.clone(), exits));
+                let session = Session {
+                    broker: *broker,
+                    endpoint,
+                    identity: self.identity.clone(),
+                    connected: self.connected.clone(),
+                    handle: Arc::clone(handle),
+                    confirmer: confirmer.clone(),
+                };
+                let task = tokio::spawn(keep_connected(session, process.epoch, address, self.exits.clone()));
                 self.held.insert(*broker, (process.clone(), confirmer, task));
             }
         }
@@ -102,44 +103,42 @@ pub async fn probe(address: SocketAddr) -> ProbeOutcome {
     }
 }
 
+/// The state with which the operator serves its connections to one broker process.
+struct Session {
+    broker: i32,
+    endpoint: Endpoint,
+    identity: Identity,
+    connected: ConnectedBrokers,
+    handle: Arc<Handle>,
+    confirmer: Confirmer,
+}
+
+impl Session {
+    /// Authenticates a connection, and relays the broker's ISR changes until the connection fails.
+    async fn serve(&self, stream: TcpStream) -> io::Result<()> {
+        let stream = self.identity.authenticate(stream, self.broker, self.endpoint).await?;
+        let _connected = self.connected.hold(self.broker);
+        isr_relay::serve(stream, &self.handle, &self.confirmer).await
+    }
+}
+
 /// Keeps a connection to a broker process open until that process exits, and then reports the exit to
 /// `exits`. A closed connection does not prove an exit, because brokers may close idle connections. Only a
 /// refused reconnect does.
-///
-/// `auth` has the keys for mutual authentication. A broker closes connections that do not authenticate.
-/// `relay_to` takes the broker's ISR changes, if its release sends them.
-pub async fn keep_connected(
-    process: ExitedProcess,
+async fn keep_connected(
+    session: Session,
+    epoch: i64,
     address: SocketAddr,
-    auth: Option<(Identity, Endpoint, ConnectedBrokers)>,
-    relay_to: Option<Arc<Handle>>,
-    confirmer: Confirmer,
     exits: mpsc::Sender<ExitedProcess>,
 ) {
-    let (broker, _) = process;
+    let broker = session.broker;
     let (mut connected, mut policy) = (false, ReconnectPolicy::default());
     loop {
         match probe(address).await {
             ProbeOutcome::Connected(stream) => {
                 connected = true;
                 let begun = Instant::now();
-                let ended = match &auth {
-                    Some((identity, endpoint, presented)) => {
-                        match identity.authenticate(stream, broker, *endpoint).await {
-                            Ok(stream) => {
-                                let _held = presented.hold(broker);
-                                match &relay_to {
-                                    Some(handle) => isr_relay::serve(stream, handle, &confirmer).await,
-                                    None => {
-                                        isr_relay::serve_earlier_release(stream, broker, &confirmer).await
-                                    }
-                                }
-                            }
-                            Err(error) => Err(error),
-                        }
-                    }
-                    None => isr_relay::serve_earlier_release(stream, broker, &confirmer).await,
-                };
+                let ended = session.serve(stream).await;
                 tracing::debug!(
                     broker,
                     ?ended,
@@ -151,7 +150,7 @@ pub async fn keep_connected(
             }
             ProbeOutcome::Refused if connected => {
                 // The receiver is dropped when the cluster's task ends.
-                let _ = exits.send(process).await;
+                let _ = exits.send((broker, epoch)).await;
                 return;
             }
             ProbeOutcome::Refused | ProbeOutcome::Unreachable => sleep(PROBE_RETRY_DELAY).await,
@@ -192,7 +191,16 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let (exits, mut gone) = mpsc::channel(1);
-        let task = tokio::spawn(keep_connected((3, 7), address, None, None, Confirmer::default(), exits));
+        let identity = Identity::new().unwrap();
+        let session = Session {
+            broker: 3,
+            endpoint: Endpoint { port: address.port(), key: identity.key() },
+            identity,
+            connected: ConnectedBrokers::default(),
+            handle: Arc::new(Handle::new(("kafka".to_owned(), "demo".to_owned()))),
+            confirmer: Confirmer::default(),
+        };
+        let task = tokio::spawn(keep_connected(session, 7, address, exits));
         // If the process still listens, a closed connection is reopened.
         drop(listener.accept().await.unwrap());
         let (stream, _) = listener.accept().await.unwrap();

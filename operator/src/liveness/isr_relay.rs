@@ -5,12 +5,11 @@ use std::io;
 use std::time::Duration;
 
 use milena_cluster_protocol::{
-    MAX_FRAME,
     isr_changes::{Confirmation, MAX_PER_FRAME, MAX_PROPOSALS_BYTES, Proposals, Report},
-    known_states, read_frame,
+    read_frame,
 };
 use milena_crds::partition::Generation;
-use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 use tokio::sync::{mpsc, watch};
 use tokio::time::sleep;
 
@@ -85,35 +84,9 @@ pub async fn serve(
     }
 }
 
-/// Forwards the requests of `confirmer` to a broker of 0.2.2 or earlier, until the connection fails. Such a broker
-/// waits for the operator to remove dead brokers, and names its log generation in a response about no partitions.
-pub async fn serve_earlier_release(
-    mut stream: impl AsyncRead + AsyncWrite + Unpin,
-    broker: i32,
-    confirmer: &Confirmer,
-) -> io::Result<()> {
-    let mut requested = confirmer.requested.subscribe();
-    loop {
-        tokio::select! {
-            // The broker sends nothing unless it is asked, so this returns when the connection closes.
-            ended = stream.read_u8() => return ended.map(drop),
-            _ = requested.changed() => {}
-        }
-        let sequence = *requested.borrow_and_update();
-        stream.write_all(&known_states::Request::default().encode()).await?;
-        stream.flush().await?;
-        let frame = read_frame(&mut stream, MAX_FRAME).await?;
-        let response = known_states::Response::decode(&frame).map_err(io::Error::other)?;
-        if response.broker == broker {
-            confirmer
-                .received
-                .send_replace(Confirmation::message(sequence, response.generation).confirmation);
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use milena_cluster_protocol::MAX_FRAME;
     use tokio::io::{DuplexStream, duplex};
     use tokio::time::Instant;
 
@@ -153,35 +126,6 @@ mod tests {
                 if lag == Some(0) { (Some(GENERATION), Duration::ZERO) } else { (None, CONFIRM_TIMEOUT) };
             assert_eq!((confirmed, begun.elapsed()), expected, "{lag:?}");
         }
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn earlier_release_confirms_only_with_its_own_timely_response() {
-        let (confirmer, (operator, mut broker)) = (Confirmer::default(), duplex(1024));
-        let requests = async {
-            let mut confirmed = Vec::new();
-            for _ in 0..4 {
-                confirmed.push(confirmer.confirm().await);
-            }
-            confirmed
-        };
-        let other = Generation { disk: 8, unclean_starts: 0 };
-        // The late response arrives during the next request, which is sent only afterward.
-        let late = CONFIRM_TIMEOUT * 3 / 2;
-        let script = [(3, GENERATION, None), (4, other, None), (3, other, Some(late)), (3, GENERATION, None)];
-        let responses = async move {
-            for (id, generation, delay) in script {
-                read_frame(&mut broker, MAX_FRAME).await.unwrap();
-                sleep(delay.unwrap_or_default()).await;
-                let response = known_states::Response { broker: id, generation, partitions: [].into() };
-                broker.write_all(&response.encode()).await.unwrap();
-            }
-            sleep(CONFIRM_TIMEOUT).await;
-        };
-        let served = serve_earlier_release(operator, 3, &confirmer);
-        let (ended, confirmed, ()) = tokio::join!(biased; served, requests, responses);
-        assert_eq!(confirmed, [Some(GENERATION), None, None, Some(GENERATION)]);
-        assert_eq!(ended.unwrap_err().kind(), io::ErrorKind::UnexpectedEof);
     }
 
     #[tokio::test(start_paused = true)]

@@ -1,7 +1,7 @@
 //! Probes brokers with overdue renewals, and confirms expired Leases.
 //!
 //! A broker is probed before its Lease expires, because a hanging admission webhook blocks all writes even
-//! though brokers are healthy. Standby replicas probe too, so that they can take over with full information.
+//! though brokers are healthy. Standby replicas probe too, so that they have full information when they become active.
 //!
 //! An expired Lease is confirmed before an election relies on it, because the watch may lag or the API server
 //! may have been down.
@@ -16,7 +16,6 @@ use futures::stream::FuturesUnordered;
 use k8s_openapi::api::coordination::v1::Lease;
 use kube::Api;
 use milena_crds::names;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
@@ -34,8 +33,6 @@ const PROBE_INTERVAL: Duration = Duration::from_millis(250);
 /// Maximum interval between checks for overdue Lease renewals. No Lease becomes overdue in less than this
 /// time, so even a Lease that is created just after a check is noticed in time.
 const LONGEST_WAIT: Duration = Duration::from_millis(1500);
-/// A Kafka ApiVersions v0 request without a client id.
-const API_VERSIONS: [u8; 14] = [0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 0, 0xff, 0xff];
 
 /// Probes the brokers of one cluster whose Lease renewal is overdue, until the cluster is gone. This is a
 /// separate task from leader elections, because that task is blocked while its writes to the API server hang.
@@ -109,11 +106,8 @@ async fn responds(identity: &Identity, broker: i32, process: &Process) -> bool {
 /// The probe is a TLS handshake, because that works even if the broker does not know this operator's key. A
 /// newly elected operator replica cannot publish its key while writes to the API server hang.
 async fn check_responds(identity: &Identity, process: &Process) -> io::Result<()> {
-    let mut stream = TcpStream::connect(process.address().ok_or(io::ErrorKind::AddrNotAvailable)?).await?;
-    let Some(endpoint) = process.internal else {
-        stream.write_all(&API_VERSIONS).await?;
-        return stream.read_i32().await.map(drop);
-    };
+    let (address, endpoint) = process.target().ok_or(io::ErrorKind::AddrNotAvailable)?;
+    let stream = TcpStream::connect(address).await?;
     match identity.peer_key(stream).await? == endpoint.key {
         true => Ok(()),
         false => Err(io::Error::other("a different process responded at the broker's address")),

@@ -1,10 +1,10 @@
 //! Maintains the membership object, which has the keys by which brokers and the operator authenticate each
 //! other; see [`Members`].
 //!
-//! Brokers register their own keys. Brokers of earlier releases do not, so the operator registers their keys
-//! for them. It gets each key from the process that listens at the address of the broker's pod, and does not
-//! trust what the broker's Lease claims. Registration runs in the background, and leader elections never wait
-//! for it.
+//! Brokers register their own keys, but do not replace an entry with a higher broker epoch, such as one from a
+//! backup. The operator therefore registers a broker whose entry is missing or wrong. It gets the key from the
+//! process that listens at the address of the broker's pod, and does not trust what the broker's Lease claims.
+//! Registration runs in the background, and leader elections never wait for it.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -91,19 +91,11 @@ async fn write_members(
 /// be identified yet.
 async fn verify(context: &Context, unverified: &UnverifiedBroker) -> Option<(i32, Registration)> {
     let UnverifiedBroker { broker, epoch, address, port } = *unverified;
-    let at = SocketAddr::new(address, port.unwrap_or(names::INTERNAL_PORT));
-    let endpoint = match probe(at).await {
-        ProbeOutcome::Connected(stream) => {
-            let key = context.identity.peer_key(stream).await;
-            let key =
-                key.inspect_err(|error| tracing::debug!(broker, %error, "cannot verify a broker's key"));
-            Some(Endpoint { port: at.port(), key: key.ok()? })
-        }
-        // Brokers of Milena's first release (0.1.0) have no internal port and no key, so a refused connection
-        // is expected. Register such a broker with only its address.
-        ProbeOutcome::Refused if port.is_none() => None,
-        ProbeOutcome::Refused | ProbeOutcome::Unreachable => return None,
-    };
+    let ProbeOutcome::Connected(stream) = probe(SocketAddr::new(address, port)).await else { return None };
+    let key = context.identity.peer_key(stream).await;
+    let key =
+        key.inspect_err(|error| tracing::debug!(broker, %error, "cannot verify a broker's key")).ok()?;
+    let endpoint = Some(Endpoint { port, key });
     Some((broker, Registration { epoch, address: Some(address), endpoint }))
 }
 

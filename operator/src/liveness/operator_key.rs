@@ -81,15 +81,9 @@ async fn annotate(
     let (namespace, cluster) = &handle.name;
     let api: Api<Lease> = Api::namespaced(context.client.clone(), namespace);
     let annotations = json!({ names::OPERATOR_KEY: operator_annotation(key, epoch) });
-    // The label `milena.dev/renewal` hides a Lease from the other brokers' watches. After a downgrade to 0.1.0, the
-    // broker never removes its predecessor's label. All other Leases keep it: a lagging watch makes the operator
-    // repeat this patch, and notifying every broker each time would increase the lag.
-    let metadata = if handle.state().brokers.runs_first_release(broker) {
-        json!({ "annotations": annotations, "labels": { names::RENEWAL: null } })
-    } else {
-        json!({ "annotations": annotations })
-    };
-    let patch = json!({ "metadata": metadata });
+    // Keep the label `milena.dev/renewal`, which hides the Lease from the other brokers' watches. A lagging watch makes
+    // the operator repeat this patch, and notifying every broker each time would increase the lag.
+    let patch = json!({ "metadata": { "annotations": annotations } });
     let parameters = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
     with_timeout(api.patch(&names::lease(cluster, broker), &parameters, &Patch::Merge(patch))).await
 }

@@ -213,7 +213,7 @@ impl Brokers<'_> {
     }
 
     async fn exchange(&self, id: i32, request: &Request) -> io::Result<Response> {
-        let known = self.processes.get(&id).and_then(|process| process.address().zip(process.internal));
+        let known = self.processes.get(&id).and_then(Process::target);
         let (address, endpoint) = known.ok_or(io::ErrorKind::AddrNotAvailable)?;
         let ProbeOutcome::Connected(stream) = probe(address).await else {
             return Err(io::ErrorKind::NotConnected.into());

@@ -23,8 +23,6 @@ const SOURCE_ID: &str = "11111111-2222-3333-4444-555555555555";
 
 struct Fixture {
     client: Client,
-    /// The version of Milena's internal protocol that the fake broker advertises in its Lease.
-    version: u32,
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -34,7 +32,7 @@ async fn mirror_is_planned_and_cut_over() {
     plane.install().await;
     let kubeconfig = install_rbac(&assets, &plane).await;
     let definitions: Api<CustomResourceDefinition> = Api::all(plane.client.clone());
-    let mut fixture = Fixture { client: plane.client.clone(), version: 4 };
+    let fixture = Fixture { client: plane.client.clone() };
     let first = Operator::start(&kubeconfig, "one");
     apply(&fixture.client, "KafkaCluster", "demo", json!({ "brokers": 1, "storage": { "size": "1Gi" } }))
         .await;
@@ -81,7 +79,7 @@ impl Fixture {
     async fn until<T>(&self, what: &str, poll: impl AsyncFn() -> Option<T>) -> T {
         let annotations = json!({
             names::LOG_GENERATION: "0000000a-0",
-            names::INTERNAL_VERSION: self.version.to_string(),
+            names::INTERNAL_VERSION: milena_cluster_protocol::VERSION.to_string(),
             names::INTERNAL_ENDPOINT: format!("epoch=1 port=9091 key={}", "ab".repeat(32)),
         });
         let labels = json!({ names::CLUSTER: "demo", names::BROKER: "0" });
@@ -154,7 +152,7 @@ impl Fixture {
         .await;
     }
 
-    async fn invalid_mirrors_are_reported(&mut self) {
+    async fn invalid_mirrors_are_reported(&self) {
         let assert_invalid = async |source: Value, words: &str| {
             self.apply_mirror("old", source).await;
             self.until(words, async || {
@@ -168,10 +166,8 @@ impl Fixture {
             .await;
         assert_invalid(json!({ "secrets": ["login"] }), "Secret login does not exist").await;
         self.wait_for_event("KafkaMirror", "InvalidSource").await;
-        self.put_credentials("first").await;
-        self.ready("old", "BrokersTooOld").await;
         assert!(self.records().await.is_empty());
-        self.version = 5;
+        self.put_credentials("first").await;
         self.has_password("first").await;
         self.apply_mirror("twice", json!({})).await;
         assert!(self.ready("twice", "TopicsClaimedTwice").await.contains("KafkaMirror old"));

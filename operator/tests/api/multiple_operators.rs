@@ -3,8 +3,8 @@
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::{Event, Namespace};
+use kube::Api;
 use kube::api::{ListParams, Patch, PatchParams, PostParams};
-use kube::{Api, Client};
 use milena_crds::KafkaCluster;
 use milena_test_support::control_plane::{self, ControlPlane};
 use serde_json::json;
@@ -47,11 +47,11 @@ impl Fixture {
         .await
     }
 
-    async fn await_claim(&self, namespace: &str, holder: Option<&str>) {
+    async fn await_claim(&self, namespace: &str, holder: &str) {
         let api: Api<Lease> = Api::namespaced(self.0.client.clone(), namespace);
-        until(&format!("{namespace} is claimed by {holder:?}"), async || {
+        until(&format!("{namespace} is claimed by {holder}"), async || {
             let spec = api.get_opt(CLAIM).await.unwrap()?.spec.unwrap_or_default();
-            (spec.holder_identity.as_deref() == holder).then_some(())
+            (spec.holder_identity.as_deref() == Some(holder)).then_some(())
         })
         .await;
     }
@@ -92,35 +92,9 @@ async fn second_operator_is_on_standby_until_the_first_is_gone() {
     let shorter = Patch::Merge(json!({ "spec": { "leaseDurationSeconds": 1 } }));
     let leases: Api<Lease> = Api::namespaced(fixture.0.client.clone(), "both");
     leases.patch(CLAIM, &PatchParams::default(), &shorter).await.unwrap();
-    fixture.await_claim("both", Some("default/second")).await;
+    fixture.await_claim("both", "default/second").await;
     let clusters: Api<KafkaCluster> = Api::namespaced(fixture.0.client.clone(), "both");
     let image = Patch::Merge(json!({ "spec": { "image": "asked-for" } }));
     clusters.patch("demo", &PatchParams::default(), &image).await.unwrap();
     fixture.await_image("both", "asked-for").await;
-
-    // Simulate an operator of version 0.1.0. It ignores the namespace's Lease, so the current operator must
-    // give way.
-    let yields = async {
-        fixture.await_event("other", "(version 0.1.0)").await;
-        fixture.await_claim("other", None).await;
-    };
-    tokio::select! {
-        () = yields => {}
-        () = keep_own_conditions(fixture.0.client.clone(), "other") => {}
-    }
-}
-
-/// Removes unknown conditions from the status, as an operator of version 0.1.0 does.
-async fn keep_own_conditions(client: Client, namespace: &str) {
-    let api: Api<KafkaCluster> = Api::namespaced(client, namespace);
-    loop {
-        let mut conditions = until("a status has other conditions", async || {
-            let conditions = api.get("demo").await.unwrap().status?.conditions;
-            conditions.iter().any(|one| one.type_ != "Ready").then_some(conditions)
-        })
-        .await;
-        conditions.retain(|one| one.type_ == "Ready");
-        let status = Patch::Merge(json!({ "status": { "conditions": conditions } }));
-        api.patch_status("demo", &PatchParams::default(), &status).await.unwrap();
-    }
 }

@@ -77,9 +77,7 @@ pub async fn pause_blocks_reassignments_but_not_elections(client: &Client) {
         })
         .await;
     };
-    // The test's broker Leases have no version annotation, so the operator takes the brokers for the first
-    // Milena version.
-    wait_for_reason("OlderBrokers").await;
+    wait_for_reason("Measuring").await;
     apply(client, "KafkaTopic", "calm", json!({ "cluster": CLUSTER, "replicas": 2 })).await;
     let first = partition(client, &[0, 1], "the partition is created", |state| state.isr.len() == 2).await;
     let (leader, follower) = (first.replicas[0], first.replicas[1]);

@@ -1,11 +1,10 @@
 //! Tests KafkaSchemas that cannot be registered. No broker runs here; `tests/cluster` tests registration.
 
-use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::Namespace;
 use kube::api::{ApiResource, DeleteParams, DynamicObject, Patch, PatchParams};
 use kube::core::GroupVersionKind;
 use kube::{Api, Client};
-use milena_crds::{GROUP, KafkaCluster, KafkaSchema, VERSION, names};
+use milena_crds::{GROUP, KafkaCluster, KafkaSchema, VERSION};
 use serde_json::{Value, json};
 
 use crate::operator::{apply, until};
@@ -37,7 +36,6 @@ pub async fn rejections_are_reported(client: &Client) {
     wait_for_reason(client, "default", "twice", WAITING).await;
 
     another_namespace_has_its_own_subjects(client).await;
-    old_brokers_are_reported(client).await;
 }
 
 async fn another_namespace_has_its_own_subjects(client: &Client) {
@@ -55,19 +53,6 @@ async fn another_namespace_has_its_own_subjects(client: &Client) {
     wait_for_reason(client, "team", "baskets", "SubjectNotAllowed").await;
     put(client, "team", "KafkaTopic", "baskets", &json!({ "cluster": "default/typed" })).await;
     wait_for_reason(client, "team", "baskets", WAITING).await;
-}
-
-async fn old_brokers_are_reported(client: &Client) {
-    let labels = json!({ names::CLUSTER: "typed", names::BROKER: "0" });
-    let annotations = json!({ names::LOG_GENERATION: "0000000a-0" });
-    let lease = json!({
-        "apiVersion": "coordination.k8s.io/v1", "kind": "Lease",
-        "metadata": { "name": "typed-0", "labels": labels, "annotations": annotations },
-        "spec": { "holderIdentity": "typed-0", "leaseDurationSeconds": 3600, "leaseTransitions": 1 },
-    });
-    let leases: Api<Lease> = Api::default_namespaced(client.clone());
-    leases.patch("typed-0", &PatchParams::apply("broker"), &Patch::Apply(lease)).await.unwrap();
-    wait_for_reason(client, "default", "twice", "BrokersTooOld").await;
 }
 
 async fn put(client: &Client, namespace: &str, kind: &str, name: &str, spec: &Value) {

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use milena_cluster_protocol::{
     Introduction, IntroductionResponse, Member,
-    log_ends::{Deletion, Request, Response},
+    log_ends::{Deletion, PartitionRequest, Request, Response},
 };
 use milena_crds::partition::{Generation, PartitionKey, Report};
 use milena_records::{Batch, BatchBuilder, Codec, Compression, MessageFormat, RecordsError, down_convert};
@@ -38,16 +38,18 @@ pub fn requests() -> Vec<Vec<u8>> {
 /// Returns messages of Milena's internal protocol, and values of the annotations that Milena parses.
 pub fn inquiries() -> Vec<Vec<u8>> {
     let key = |partition| PartitionKey { topic_id: Uuid::from_u128(7), partition };
-    let question = Request { partitions: [(key(0), 3), (key(1), 9)].into() };
+    let question = |missed_deletion| {
+        let request = |leader_epoch| PartitionRequest { leader_epoch, missed_deletion };
+        Request { partitions: [(key(0), request(3)), (key(1), request(9))].into() }
+    };
     let generation = Generation { disk: 0xa, unclean_starts: 2 };
     let report = Report { generation, last_epoch: 3, log_start: 0, log_end: 70, refuses: 5 };
-    let response = Response { broker: 1, reports: [(key(5), report)].into() };
+    let response = Response { broker: 1, reports: [(key(5), report.into())].into() };
     let body = |frame: Vec<u8>| frame.get(4..).unwrap_or_default().to_vec();
-    let deletions = question.partitions.keys().map(|key| (*key, Deletion::new(3, 50))).collect();
     let key = "5c".repeat(32);
     vec![
-        body(question.encode()),
-        body(question.encode_with_deletions(&deletions)),
+        body(question(None).encode()),
+        body(question(Some(Deletion { leader_epoch: 3, offset: 50 })).encode()),
         body(response.encode()),
         body(Introduction { from: Member::Broker(1), to: 2, encrypt: false }.encode()),
         body(IntroductionResponse { broker: 2, encrypt: true, refused: None }.encode()),

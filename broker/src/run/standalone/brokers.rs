@@ -108,6 +108,7 @@ pub fn broker_info(cli: &Cli, number: i32, listener: &Listener, internal: Option
         rack: cli.rack(number).map(Arc::from),
         pod_ip: None,
         alive: true,
+        is_withdrawn: false,
         offline: Arc::default(),
         features: Features::supported(cli.archive.object_storage.is_some()),
         internal,

@@ -128,10 +128,7 @@ impl Fleet {
         }
         for (id, requested) in self.standalone.wanted_log_ends() {
             if let Some(running) = self.running.get(&id) {
-                let deletions = self.standalone.missed_deletions(id);
-                let (reports, histories) =
-                    reports::log_ends(&running.broker().node, &requested.into_iter().collect(), &deletions);
-                self.standalone.apply_log_positions(id, reports, &histories);
+                self.standalone.apply_log_ends(reports::log_ends(&running.broker().node, requested));
             }
         }
         if let Err(error) = self.standalone.decide() {

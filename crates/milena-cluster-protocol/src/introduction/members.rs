@@ -3,8 +3,8 @@
 //! Each key is an annotation on one KafkaPartitions object, because only the operator and brokers may write
 //! that kind. Leases would not be safe: Kubernetes' built-in `edit` role can write them.
 //!
-//! Each broker writes its own annotation once per incarnation. The operator writes its own, and those of
-//! brokers from older releases, which write none.
+//! Each broker writes its own annotation once per incarnation. The operator writes its own, and
+//! corrects those of brokers.
 
 use std::{collections::BTreeMap, fmt, net::IpAddr, str::FromStr};
 
@@ -18,9 +18,6 @@ use crate::{DecodeError, Endpoint, Member, PublicKey};
 /// Type of the KafkaCluster condition that is true once all brokers and the operator have registered their
 /// public keys in the KafkaPartitions object `<cluster>-members`. From then on, keys in Leases no longer
 /// authenticate a peer.
-///
-/// Brokers of older Milena versions publish their keys only in Leases. After a downgrade to such a version,
-/// the operator's first status update removes the condition.
 pub const CONDITION: &str = condition_type::MEMBERS;
 
 /// Prefix of the annotations that hold the public keys of the brokers and the operator.
@@ -63,8 +60,7 @@ pub struct Registration {
     pub epoch: i32,
     /// The pod's IP address, or `None` if the pod has no address of its own.
     pub address: Option<IpAddr>,
-    /// The internal port and public key. `None` for a broker that runs Milena's first release, which has no
-    /// key and is identified by its IP address.
+    /// The internal port and public key. A broker without them cannot authenticate.
     pub endpoint: Option<Endpoint>,
 }
 
@@ -112,8 +108,6 @@ impl FromStr for Registration {
         let epoch =
             field(text, "epoch").and_then(|epoch| epoch.parse().ok()).ok_or_else(|| malformed(text))?;
         let address = field(text, "address").map(str::parse).transpose().map_err(|_| malformed(text))?;
-        // Fail on a malformed public key instead of ignoring it, because a registration without a key lets
-        // the broker be identified by its IP address alone.
         let endpoint = field(text, "key").map(|_| text.parse()).transpose()?;
         Ok(Self { epoch, address, endpoint })
     }

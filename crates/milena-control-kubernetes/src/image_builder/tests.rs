@@ -10,10 +10,9 @@ const ID: &str = "11111111-2222-3333-4444-555555555555";
 const OTHER: &str = "66666666-2222-3333-4444-555555555555";
 const STATE: &str = "replicas=0 leader=0 leaderEpoch=1 partitionEpoch=1 isr=0.0000000a-0 elr=";
 
-/// The image builder of broker 0 in cluster `demo`, and its clock.
+/// The image builder of broker 0 in cluster `demo`.
 struct Scene {
     builder: ImageBuilder,
-    now: Instant,
 }
 
 impl Scene {
@@ -28,35 +27,27 @@ impl Scene {
             features: Features::supported(false),
         };
         let builder = ImageBuilder::new(place, endpoint('a'), Arc::default(), Arc::default());
-        Scene { builder, now: Instant::ZERO }
+        Scene { builder }
     }
 
     fn take(&mut self, change: Change) {
-        self.builder.apply_change(change, self.now);
+        self.builder.apply_change(change);
     }
 
     fn renew(&mut self, broker: i32) {
-        let second = i64::try_from(self.now.as_secs()).unwrap();
-        self.take(Change::Lease(ObjectChange::Applied(Box::new(lease(broker, Some("holder"), second)))));
+        self.take(Change::Lease(ObjectChange::Applied(Box::new(lease(broker, Some("holder"), 0)))));
     }
 
-    /// Advances the clock by one second, in which these brokers renew their Leases.
-    fn second(&mut self, renewing: &[i32]) {
-        self.now += Duration::from_secs(1);
-        for broker in renewing {
-            self.renew(*broker);
-        }
-        self.builder.update_liveness(self.now);
+    fn renew_all(&mut self, brokers: &[i32]) {
+        brokers.iter().for_each(|broker| self.renew(*broker));
     }
 
     fn alive(&mut self) -> Vec<i32> {
-        self.builder.update_liveness(self.now);
         let image = self.builder.image();
         image.brokers.iter().filter(|(_, broker)| broker.alive).map(|(id, _)| *id).collect()
     }
 
     fn visible_brokers(&mut self) -> Vec<i32> {
-        self.builder.update_liveness(self.now);
         self.builder.image().brokers.keys().copied().collect()
     }
 
@@ -189,61 +180,9 @@ fn the_image_is_complete_when_every_kind_was_listed() {
 }
 
 #[test]
-fn a_broker_is_alive_while_its_lease_changes() {
-    let mut scene = Scene::new();
-    scene.renew(0);
-    scene.renew(1);
-    scene.renew(2);
-    for _ in 0..10 {
-        scene.second(&[0, 1, 2]);
-    }
-    assert_eq!(scene.alive(), [0, 1, 2]);
-    scene.second(&[0, 1]);
-    scene.second(&[0, 1]);
-    assert_eq!(scene.alive(), [0, 1, 2]);
-    scene.second(&[0, 1]);
-    assert_eq!(scene.alive(), [0, 1]);
-    assert_eq!(scene.visible_brokers(), [0, 1, 2], "it may come back");
-    scene.second(&[0, 1, 2]);
-    assert_eq!(scene.alive(), [0, 1, 2]);
-}
-
-#[test]
-fn an_api_server_outage_marks_no_broker_dead() {
-    let mut scene = Scene::new();
-    for _ in 0..5 {
-        scene.second(&[0, 1, 2]);
-    }
-    for _ in 0..60 {
-        scene.second(&[]);
-        assert_eq!(scene.alive(), [0, 1, 2]);
-    }
-    // The API server is back, and the other brokers renew their Leases slightly later than this broker.
-    scene.second(&[0]);
-    assert_eq!(scene.alive(), [0, 1, 2]);
-    // One of the other brokers stops renewing its Lease.
-    for _ in 0..4 {
-        scene.second(&[0, 1]);
-    }
-    assert_eq!(scene.alive(), [0, 1]);
-}
-
-#[test]
-fn all_others_may_be_dead_while_this_broker_renews() {
-    let mut scene = Scene::new();
-    for _ in 0..5 {
-        scene.second(&[0, 1, 2]);
-    }
-    for _ in 0..3 {
-        scene.second(&[0]);
-    }
-    assert_eq!(scene.alive(), [0]);
-}
-
-#[test]
 fn a_released_lease_marks_its_broker_dead_at_once() {
     let mut scene = Scene::new();
-    scene.second(&[0, 1]);
+    scene.renew_all(&[0, 1]);
     scene.take(Change::Lease(ObjectChange::Applied(Box::new(lease(1, None, 7)))));
     assert_eq!(scene.alive(), [0]);
 }
@@ -263,14 +202,10 @@ fn this_broker_is_always_there() {
 fn scaled_down_brokers_are_removed_once_dead() {
     let mut scene = Scene::new();
     scene.wants(3);
-    for _ in 0..3 {
-        scene.second(&[0, 1, 2]);
-    }
+    scene.renew_all(&[0, 1, 2]);
     scene.wants(2);
     assert_eq!(scene.visible_brokers(), [0, 1, 2], "it may still lead");
-    for _ in 0..4 {
-        scene.second(&[0, 1]);
-    }
+    scene.take(Change::Lease(ObjectChange::Applied(Box::new(lease(2, None, 7)))));
     assert_eq!(scene.visible_brokers(), [0, 1]);
     scene.take(Change::Lease(ObjectChange::Gone("demo-1".into())));
     assert_eq!(scene.visible_brokers(), [0]);
@@ -334,7 +269,7 @@ fn restored_objects_give_the_cluster_id_and_neither_states_nor_addresses() {
 #[test]
 fn a_broker_marked_dead_is_dead_until_it_renews() {
     let mut scene = Scene::new();
-    scene.second(&[0, 1]);
+    scene.renew_all(&[0, 1]);
     let mut noted = lease(1, Some("holder"), 1);
     noted.annotations_mut().insert(names::BELIEVED_DEAD.to_owned(), "7".to_owned());
     scene.take(Change::Lease(ObjectChange::Applied(Box::new(noted.clone()))));
@@ -342,26 +277,25 @@ fn a_broker_marked_dead_is_dead_until_it_renews() {
     noted.annotations_mut().insert(names::BELIEVED_DEAD.to_owned(), "1".to_owned());
     scene.take(Change::Lease(ObjectChange::Applied(Box::new(noted))));
     assert_eq!(scene.alive(), [0]);
-    scene.second(&[0, 1]);
-    scene.second(&[0, 1]);
+    assert_eq!(scene.visible_brokers(), [0, 1], "it may come back");
+    scene.renew(1);
     assert_eq!(scene.alive(), [0, 1], "the operator was wrong");
 }
 
 #[test]
 fn offline_partitions_appear_in_the_image() {
     let mut scene = Scene::new();
-    scene.second(&[0, 1]);
+    scene.renew_all(&[0, 1]);
     for broker in [0, 1] {
         let mut troubled = lease(broker, Some("holder"), 2);
         troubled.annotations_mut().insert(names::OFFLINE_PARTITIONS.to_owned(), format!("{ID}/3"));
         scene.take(Change::Lease(ObjectChange::Applied(Box::new(troubled))));
-        scene.builder.update_liveness(scene.now);
         assert_eq!(scene.builder.image().brokers[&broker].offline.to_string(), format!("{ID}/3"));
     }
 }
 
 #[test]
-fn a_broker_of_the_first_release_that_takes_over_has_no_key_and_none_of_the_new_features() {
+fn keys_and_features_of_an_earlier_broker_epoch_are_ignored() {
     let mut scene = Scene::new();
     let mut reported = lease(1, Some("holder"), 0);
     let notes = [
@@ -372,63 +306,12 @@ fn a_broker_of_the_first_release_that_takes_over_has_no_key_and_none_of_the_new_
     reported.annotations_mut().extend(notes.map(|(name, text)| (name.to_owned(), text)));
     let mut seen = |lease: &Lease| {
         scene.take(Change::Lease(ObjectChange::Applied(Box::new(lease.clone()))));
-        scene.builder.update_liveness(scene.now);
         let image = scene.builder.image();
         assert_eq!(image.brokers[&0].internal, Some(endpoint('a')));
         let broker = &image.brokers[&1];
         (broker.internal, broker.operator, broker.features.clone())
     };
     assert_eq!(seen(&reported), (Some(endpoint('b')), Some(endpoint('c').key), Features::supported(false)));
-    // Simulate a restart of the broker with an older Milena version, which raises the Lease's broker epoch.
-    // That version does not update the newer annotations (endpoint, operator key and features), so their
-    // values are stale and must be ignored.
     reported.spec.as_mut().unwrap().lease_transitions = Some(2);
     assert_eq!(seen(&reported), (None, None, Features::default()));
-}
-
-#[test]
-fn no_broker_is_dead_because_writes_are_slow() {
-    let mut scene = Scene::new();
-    for _ in 0..5 {
-        scene.second(&[0, 1, 2]);
-    }
-    scene.second(&[0, 1]);
-    for second in 0..30 {
-        // Each Lease renewal takes 4 s, and the brokers' renewals complete in different seconds.
-        scene.second([&[][..], &[2], &[0], &[1]][second % 4]);
-        assert_eq!(scene.alive(), [0, 1, 2], "after {second} s");
-    }
-}
-
-#[test]
-fn without_renewals_a_broker_lives_until_its_lease_says_otherwise() {
-    let mut scene = Scene::new();
-    let judged_by_operator = |scene: &mut Scene, status: &str| {
-        let condition = serde_json::json!({
-            "type": "Members", "status": status, "reason": "Known", "message": "", "lastTransitionTime": "2026-01-01T00:00:00Z",
-        });
-        let cluster = serde_json::json!({
-            "apiVersion": "milena.dev/v1alpha1", "kind": "KafkaCluster", "metadata": { "name": "demo" },
-            "spec": { "brokers": 3, "storage": { "size": "1Gi" } }, "status": { "conditions": [condition] },
-        });
-        scene
-            .take(Change::Cluster(ObjectChange::Applied(Box::new(serde_json::from_value(cluster).unwrap()))));
-    };
-    judged_by_operator(&mut scene, "True");
-    scene.second(&[0, 1, 2]);
-    (0..60).for_each(|_| scene.second(&[0]));
-    assert_eq!(scene.alive(), [0, 1, 2]);
-    let mut marked = lease(1, Some("holder"), 1);
-    marked.annotations_mut().insert(names::BELIEVED_DEAD.to_owned(), "1".to_owned());
-    scene.take(Change::Lease(ObjectChange::Applied(Box::new(marked))));
-    assert_eq!(scene.alive(), [0, 2]);
-    scene.second(&[0, 1]);
-    assert_eq!(scene.alive(), [0, 1, 2], "a single write revives it");
-    // Simulate a downgrade to an operator version that does not annotate the Leases of dead brokers. This
-    // broker must then detect expired Leases itself.
-    judged_by_operator(&mut scene, "False");
-    scene.second(&[0, 1]);
-    assert_eq!(scene.alive(), [0, 1, 2], "the expiry timer restarts");
-    (0..3).for_each(|_| scene.second(&[0, 1]));
-    assert_eq!(scene.alive(), [0, 1]);
 }

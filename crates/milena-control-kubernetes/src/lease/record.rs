@@ -8,20 +8,15 @@ use k8s_openapi::{
     jiff::Timestamp,
 };
 use kube::ResourceExt as _;
-use milena_cluster_protocol::Endpoint;
-use milena_crds::{
-    deleted::PermanentDeletions,
-    names,
-    partition::{Generation, Offline},
-    rollback,
+use milena_cluster_protocol::{
+    Endpoint,
+    features::Features,
+    lease::{LeaseReport, OperatorAnnotations},
 };
-use uuid::Uuid;
+use milena_crds::{names, partition::Generation, rollback};
 
 use super::super::broker_identity::BrokerIdentity;
 
-/// Annotation of a broker's Lease: the tokens that prove the cluster's ownership of its bucket prefix,
-/// separated by spaces (safety rule 22).
-const OWNER_TOKENS: &str = "milena.dev/owner-tokens";
 /// The Lease duration. A broker that has not renewed for this long is probably dead.
 pub const DURATION: Duration = Duration::from_secs(3);
 
@@ -37,53 +32,6 @@ pub struct Incarnation {
     pub identity: String,
     /// The internal port and public key of this process.
     pub endpoint: Endpoint,
-}
-
-/// The broker's lifecycle phase.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Phase {
-    /// Serving normally.
-    #[default]
-    Serving,
-    /// The broker is moving its partition leaderships to other brokers before it stops.
-    Draining,
-    /// The broker has stopped serving.
-    Stopped,
-}
-
-/// The state that a running broker reports to the operator.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct LeaseReport {
-    /// The lifecycle phase.
-    pub phase: Phase,
-    /// Partitions that this broker cannot lead.
-    pub offline: Offline,
-    /// Partitions for which this broker's metadata cache has a newer state than the API server, as after an
-    /// etcd restore.
-    pub older: Offline,
-    /// Topics to delete permanently instead of soft-deleting them.
-    pub deleted_for_good: PermanentDeletions,
-    /// Bytes that newly added replicas still have to copy from this leader.
-    pub to_send: u64,
-    /// Whether this broker can access the object storage bucket: `Ready`, or `Reason: message`. `None` if no
-    /// bucket is configured.
-    pub object_storage: Option<String>,
-    /// Whether the problem in `object_storage` keeps this broker from opening its logs.
-    pub is_startup_blocked: bool,
-    /// Whether this broker may hold batches with unchecked timestamps.
-    pub has_unchecked_timestamps: bool,
-    /// `Reason: message` while logs have damaged records.
-    pub damage: Option<String>,
-    /// The random tokens with which this broker proves that its cluster owns the bucket prefix (safety rule
-    /// 22). An empty list leaves the tokens in the Lease unchanged, because the Lease has the only copy if
-    /// the broker has lost its volume.
-    pub owner_tokens: Vec<Uuid>,
-    /// The encoded report about restored resources, if there is anything to report.
-    pub rollback: Option<String>,
-    /// How many etcd restores this broker had detected when it last compared the API server's partition
-    /// states with its metadata cache, or `None` before the first comparison. If the broker detects a further
-    /// restore, it stops renewing its Lease until it has repeated the comparison.
-    pub compared: Option<u32>,
 }
 
 /// Who holds this broker's Lease: this process, another process, or nobody.
@@ -113,6 +61,21 @@ impl Incarnation {
         }
     }
 
+    /// Returns the report with which this incarnation starts.
+    pub fn initial_report(&self) -> LeaseReport {
+        LeaseReport {
+            client_endpoint: Some(format!("{}:{}", self.place.host(), names::KAFKA_PORT)),
+            internal: Some(self.endpoint),
+            pod_ip: self.place.pod_ip.clone(),
+            rack: self.place.rack.clone(),
+            generation: Some(self.generation),
+            version: Some(env!("CARGO_PKG_VERSION").to_owned()),
+            protocol_version: milena_cluster_protocol::VERSION,
+            features: self.place.features.clone(),
+            ..LeaseReport::default()
+        }
+    }
+
     /// Builds a new Lease. The owner reference makes Kubernetes delete it with the KafkaCluster.
     pub fn first(&self, epoch: i32, owner: OwnerReference, now: Timestamp) -> Lease {
         let metadata = ObjectMeta {
@@ -121,40 +84,23 @@ impl Incarnation {
             owner_references: Some(vec![owner]),
             ..ObjectMeta::default()
         };
-        self.renewed(Lease { metadata, spec: None }, epoch, &LeaseReport::default(), now)
+        self.renewed(Lease { metadata, spec: None }, epoch, &self.initial_report(), now)
     }
 
     /// Updates a Lease with this incarnation's state. Keeps other writers' labels and annotations, and the
     /// resourceVersion, which makes the write a compare-and-swap.
     pub fn renewed(&self, mut lease: Lease, epoch: i32, report: &LeaseReport, now: Timestamp) -> Lease {
-        let taken_over = self.holder(&lease) != Holder::Me;
+        let is_acquisition = self.holder(&lease) != Holder::Me;
         let old = lease.spec.take().unwrap_or_default();
         lease.metadata.managed_fields = None;
         lease.labels_mut().extend(self.place.labels());
         lease.labels_mut().remove(names::RENEWAL);
-        let annotations = lease.metadata.annotations.get_or_insert_default();
-        let startup =
-            report.object_storage.as_ref().map(|_| format!("{epoch} {}", report.is_startup_blocked));
-        let reports = [
-            (rollback::REPORT, report.rollback.clone()),
-            (names::DAMAGE, report.damage.clone()),
-            (names::STARTUP_BLOCKED, startup),
-        ];
-        for (name, value) in self.place.annotations(self.generation, report).into_iter().chain(reports) {
-            match value {
-                Some(value) => annotations.insert(name.to_owned(), value),
-                None => annotations.remove(name),
-            };
-        }
-        if !report.owner_tokens.is_empty() {
-            let tokens: Vec<String> = report.owner_tokens.iter().map(Uuid::to_string).collect();
-            annotations.insert(OWNER_TOKENS.to_owned(), tokens.join(" "));
-        }
-        annotations.insert(names::INTERNAL_ENDPOINT.to_owned(), self.endpoint.annotation(epoch));
+        lease.annotations_mut().remove(names::BELIEVED_DEAD);
+        report.encode(epoch, lease.annotations_mut());
         lease.spec = Some(LeaseSpec {
             holder_identity: Some(self.identity.clone()),
             lease_duration_seconds: i32::try_from(DURATION.as_secs()).ok(),
-            acquire_time: if taken_over { Some(MicroTime(now)) } else { old.acquire_time.clone() },
+            acquire_time: if is_acquisition { Some(MicroTime(now)) } else { old.acquire_time.clone() },
             renew_time: Some(MicroTime(now)),
             lease_transitions: Some(epoch),
             ..old
@@ -163,11 +109,11 @@ impl Incarnation {
     }
 
     /// Builds the Lease for a clean shutdown. It has no holder, so nobody waits for it to expire. The broker
-    /// epoch is kept.
-    pub fn released(&self, lease: Lease, epoch: i32, now: Timestamp) -> Lease {
+    /// epoch is kept. `features` are the broker's current features, which still describe its logs.
+    pub fn released(&self, lease: Lease, epoch: i32, features: Features, now: Timestamp) -> Lease {
         // The report about restored resources protects data while this broker is down, too.
         let rollback = lease.annotations().get(rollback::REPORT).cloned();
-        let report = LeaseReport { phase: Phase::Stopped, rollback, ..LeaseReport::default() };
+        let report = LeaseReport { draining: true, features, rollback, ..self.initial_report() };
         let mut lease = self.renewed(lease, epoch, &report, now);
         if let Some(spec) = &mut lease.spec {
             spec.holder_identity = None;
@@ -208,11 +154,6 @@ pub fn is_released(lease: &Lease) -> bool {
     lease.spec.as_ref().is_none_or(|spec| spec.holder_identity.is_none())
 }
 
-/// Returns the tokens in a Lease that prove the cluster's ownership of its bucket prefix.
-pub fn owner_tokens(lease: &Lease) -> Option<Vec<Uuid>> {
-    Some(lease.annotations().get(OWNER_TOKENS)?.split(' ').filter_map(|token| token.parse().ok()).collect())
-}
-
 /// Returns the broker epoch in a Lease.
 pub fn epoch(lease: &Lease) -> i32 {
     lease.spec.as_ref().and_then(|spec| spec.lease_transitions).unwrap_or(0)
@@ -220,8 +161,7 @@ pub fn epoch(lease: &Lease) -> i32 {
 
 /// Returns whether the operator has marked the current broker epoch as dead.
 fn is_marked_dead(lease: &Lease) -> bool {
-    let note = lease.metadata.annotations.as_ref().and_then(|notes| notes.get(names::BELIEVED_DEAD));
-    note.is_some_and(|note| *note == epoch(lease).to_string())
+    OperatorAnnotations::decode(epoch(lease), lease.annotations()).is_marked_dead
 }
 
 /// Returns the Lease's broker epoch if it is later than `last_epoch`, the last epoch recorded in the data

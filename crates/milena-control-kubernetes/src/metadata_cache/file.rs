@@ -15,7 +15,7 @@ use std::{
 
 use milena_control::{
     Origin,
-    cluster::{BrokerInfo, ClusterImage, Settings, Topic},
+    cluster::{BrokerInfo, ClusterImage, Features, Settings, Topic},
 };
 use milena_crds::{
     partition::{Generation, PartitionState},
@@ -357,7 +357,7 @@ impl Record {
             host: text(&broker.host),
             port: broker.port,
             rack: text(&broker.rack),
-            features: broker.features.to_string(),
+            features: encode_features(broker),
             pod_ip: text(&broker.pod_ip),
             internal: broker.internal.map(|endpoint| endpoint.to_string()),
         }
@@ -386,14 +386,18 @@ impl Record {
     pub fn broker(&self) -> Option<BrokerInfo> {
         let Record::Broker { host, port, rack, features, pod_ip, internal, .. } = self else { return None };
         let text = |text: &Option<String>| text.as_deref().map(Arc::from);
+        let mut features: Features = features.parse().unwrap_or_default();
+        let is_withdrawn = features.level(WITHDRAWN) > 0;
+        features.remove(WITHDRAWN);
         Some(BrokerInfo {
+            is_withdrawn,
             host: text(host),
             port: *port,
             rack: text(rack),
             pod_ip: text(pod_ip),
             alive: true,
             offline: Arc::default(),
-            features: features.parse().unwrap_or_default(),
+            features,
             internal: internal.as_ref().and_then(|text| text.parse().ok()),
             operator: None,
         })
@@ -417,4 +421,12 @@ impl Record {
             partitions: partitions.iter().take(most).map(state).collect(),
         })
     }
+}
+
+/// The entry among a broker record's features that marks the broker as withdrawn.
+const WITHDRAWN: &str = "milena.withdrawn";
+
+fn encode_features(broker: &BrokerInfo) -> String {
+    let entries = broker.features.iter().chain(broker.is_withdrawn.then_some((WITHDRAWN, 1)));
+    entries.map(|(name, level)| format!("{name}={level}")).collect::<Vec<_>>().join(",")
 }

@@ -49,6 +49,7 @@ fn image(topics: &[Arc<Topic>]) -> ClusterImage {
         rack: None,
         pod_ip: None,
         alive: true,
+        is_withdrawn: false,
         offline: Arc::default(),
         features: Default::default(),
         internal: None,

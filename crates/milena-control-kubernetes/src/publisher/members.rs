@@ -1,9 +1,8 @@
 //! Verifies the address and public key of each broker in a metadata image. Brokers register both in
 //! annotations of the KafkaPartitions object `<cluster>-members` (the *members object*).
 //!
-//! Verification starts once the KafkaCluster's `Members` condition is true. An operator of an earlier Milena
-//! version does not set that condition, and the addresses and keys in the brokers' Leases are then trusted
-//! instead.
+//! Verification starts once the KafkaCluster's `Members` condition is true. Until the operator sets it, as in a
+//! new cluster, the addresses and keys in the brokers' Leases are trusted.
 
 use std::{net::IpAddr, sync::Arc};
 
@@ -129,6 +128,7 @@ mod tests {
             pod_ip: Some("192.0.2.1".into()),
             rack: Some("a".into()),
             alive: true,
+            is_withdrawn: false,
             offline: Arc::default(),
             features: Features::supported(false),
             internal: Some(Endpoint { port: 9099, key: key(digit) }),
@@ -192,10 +192,7 @@ mod tests {
             ("broker-2", "epoch=1 address=10.0.0.7".to_owned()),
         ];
         name(&mut members, "demo-members", &registered);
-        assert!(
-            Arc::ptr_eq(&members.confirm(seen.clone()), &seen),
-            "an operator of an earlier release is running"
-        );
+        assert!(Arc::ptr_eq(&members.confirm(seen.clone()), &seen), "the condition is not set yet");
         set_known(&mut members, "True");
         let published = members.confirm(seen.clone());
         assert_eq!(
@@ -213,7 +210,7 @@ mod tests {
         assert_eq!(
             known(2),
             (Some("demo-broker-2.kafka.svc"), Some("10.0.0.7"), None),
-            "a broker of the first release has no endpoint"
+            "a registration without a key does not borrow the Lease's key"
         );
         assert_eq!(published.brokers[&2].features, Features::default());
         assert_eq!(known(0).2, broker_info('0').internal, "a broker trusts its own endpoint");
@@ -223,7 +220,6 @@ mod tests {
         name(&mut members, "demo-0", &[("broker-3", format!("epoch=1 port=9091 key={}", key('3')))]);
         let seen = image(&[(0, broker_info('0')), (1, broker_info('d'))]);
         assert_eq!(members.confirm(seen).brokers[&1].internal, endpoint);
-        // The operator was rolled back.
         set_known(&mut members, "False");
         let seen = image(&[(3, broker_info('3'))]);
         assert!(Arc::ptr_eq(&members.confirm(seen.clone()), &seen));

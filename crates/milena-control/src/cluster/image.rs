@@ -144,15 +144,24 @@ pub struct BrokerInfo {
     pub rack: Option<Arc<str>>,
     /// Whether the broker is considered up. This is only a hint for clients and leaders.
     pub alive: bool,
+    /// Whether the operator has withdrawn the broker from its Services. It still replicates.
+    pub is_withdrawn: bool,
     /// Partitions that the broker reports it cannot serve.
     pub offline: Arc<Offline>,
     /// Features that the broker supports.
     pub features: Features,
-    /// The port and public key of the broker's internal listener. `None` if the broker runs the first Milena
-    /// version or is the cluster's only broker.
+    /// The port and public key of the broker's internal listener. `None` if they are not known, or if
+    /// this is the only standalone broker.
     pub internal: Option<Endpoint>,
     /// The public key by which this broker authenticates the operator.
     pub operator: Option<PublicKey>,
+}
+
+impl BrokerInfo {
+    /// Returns whether the broker is up and clients can connect to it.
+    pub fn is_reachable(&self) -> bool {
+        self.alive && !self.is_withdrawn
+    }
 }
 
 /// A topic and the state of each of its partitions, in partition order.

@@ -65,6 +65,7 @@ mod tests {
             pod_ip: pod_ip.map(Arc::from),
             rack: None,
             alive: true,
+            is_withdrawn: false,
             offline: Arc::default(),
             features: Default::default(),
             internal: key.map(|key| Endpoint { port: 9091, key }),

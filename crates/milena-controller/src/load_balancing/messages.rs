@@ -34,7 +34,6 @@ pub(super) enum Blocker {
     OtherMoves,
     Offline,
     Down(Vec<i32>),
-    Old(Vec<i32>),
     Silent(Vec<i32>),
     Behind(Vec<i32>),
     Leaving(Vec<i32>),
@@ -79,10 +78,6 @@ impl From<Blocker> for BalanceStatus {
             }
             Blocker::Offline => (Reason::WaitingForPartitions, "partitions have no leader".to_owned()),
             Blocker::Down(ids) => (Reason::WaitingForBrokers, broker(ids, "is down")),
-            Blocker::Old(ids) => (
-                Reason::OlderBrokers,
-                broker(ids, "runs an older Milena release that cannot report its load; upgrade it"),
-            ),
             Blocker::Silent(ids) => {
                 (Reason::WaitingForBrokers, broker(ids, "does not report its load to the operator"))
             }

@@ -31,11 +31,6 @@ pub(super) fn admit(
         Ok(client) => client.clone(),
         Err(why) => return refuse(Reason::InvalidSource, why.clone()),
     };
-    if let Some(id) = snapshot.too_old.first() {
-        let message =
-            format!("broker {id} runs a release that cannot serve mirrored partitions; upgrade the brokers");
-        return refuse(Reason::BrokersTooOld, message);
-    }
     if known.is_none() && !snapshot.has_brokers() {
         return refuse(Reason::WaitingForBrokers, "no broker is running".to_owned());
     }

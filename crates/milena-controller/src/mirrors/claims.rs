@@ -92,7 +92,7 @@ impl Claimer {
     }
 
     fn begin(&self, claims: &mut Claims, snapshot: &MirrorSnapshot<'_>, now: Duration) {
-        if now < self.retry_at || !snapshot.too_old.is_empty() {
+        if now < self.retry_at {
             return;
         }
         // Skip the topics that this mirror already copies. An outdated broker report may still list them as

@@ -156,9 +156,6 @@ impl Round<'_> {
             (Phase::Holding, true) | (Phase::Here, _) => {
                 snapshot.following().map(|one| one.switch(None)).collect()
             }
-            // Make no partition follow the source while a broker runs an older release, because that broker
-            // could not parse a partition state with `mirror=`.
-            _ if !snapshot.too_old.is_empty() => Vec::new(),
             // Failback: switch a partition back to following the source only after its current leader has
             // reported that it is ready. A report from an earlier leader is not enough, because a newly
             // elected leader may have accepted more records before it learned of the failback.

@@ -64,8 +64,6 @@ pub(super) struct MirrorSnapshot<'a> {
     /// The brokers that are not known to be dead, each with its progress report for this mirror if it has
     /// sent one.
     brokers: BTreeMap<i32, Option<&'a MirrorReport>>,
-    /// Brokers whose release does not support mirrors.
-    pub(super) too_old: Vec<i32>,
     pub(super) has_cluster: bool,
 }
 
@@ -91,21 +89,12 @@ impl<'a> MirrorSnapshot<'a> {
     ) -> Self {
         let live = controller.inputs.brokers.iter().filter(|(_, broker)| broker.liveness != Liveness::Dead);
         let report = |id: &i32| reports.get(id)?.iter().find(|report| report.name == name);
-        // When looking for brokers that are too old to support mirrors, include brokers that are down but
-        // still in the KafkaCluster's spec. They will come back with the same Milena version.
-        let counts = |id: i32| {
-            controller.inputs.is_alive(id)
-                || controller.inputs.cluster.iter().any(|cluster| cluster.wants(id))
-        };
-        let too_old =
-            controller.inputs.brokers.iter().filter(|(id, broker)| !broker.follows_mirrors && counts(**id));
         let mut snapshot = Self {
             partitions: Vec::new(),
             claimed: Vec::new(),
             local_topics: BTreeSet::new(),
             coordinators: Vec::new(),
             brokers: live.map(|(id, _)| (*id, report(id))).collect(),
-            too_old: too_old.map(|(id, _)| *id).collect(),
             has_cluster: controller.inputs.cluster.is_some(),
         };
         snapshot.find_partitions(controller, name, records);

@@ -150,7 +150,7 @@ fn wait_for_unresponsive_broker_times_out() {
     let mut world = moved(2, 2);
     make(&mut world);
     lists(&mut world, 0, []);
-    let due = world.controller.next_deadline().unwrap();
+    let due = world.next_deadline().unwrap();
     world.now = due - SignedDuration::from_secs(1);
     world.settle();
     assert!(world.states("a").is_empty());
@@ -282,10 +282,10 @@ fn longest_log_is_elected_if_no_broker_knows_a_state() {
     assert!(states.iter().all(|state| state.leader_epoch > 4), "the epoch is higher than any in the logs");
     for (broker, requested) in world.controller.wanted_log_ends() {
         let generation = world.brokers[&broker].generation;
-        for (key, epoch) in requested {
+        for (key, crate::log_ends::PartitionRequest { leader_epoch: epoch, .. }) in requested {
             let log_end = if broker == 1 { 70 } else { 60 };
             let report = Report { generation, last_epoch: 4, log_start: 0, log_end, refuses: epoch };
-            world.controller.apply_log_end(broker, key, report);
+            world.controller.apply_log_end(broker, key, report.into());
             assert!(broker == 2 || world.states("a")[0].leader.is_none());
         }
         world.settle();

@@ -187,7 +187,7 @@ fn restoring_over_a_topic_soft_deletes_that_topic() {
 fn soft_deleted_topic_is_removed_on_expiry_or_request() {
     let mut world = keeping();
     let id = delete(&mut world, "a");
-    let due = world.controller.next_deadline().unwrap();
+    let due = world.next_deadline().unwrap();
     assert_eq!(due, world.now + SignedDuration::from_hours(24));
     world.now = due - SignedDuration::from_secs(1);
     world.settle();
@@ -195,7 +195,7 @@ fn soft_deleted_topic_is_removed_on_expiry_or_request() {
     world.now = due;
     world.settle();
     assert!(is_recorded(&world, id) && records(&world).is_empty());
-    assert_eq!(world.controller.next_deadline(), None);
+    assert_eq!(world.next_deadline(), None);
     world.create_with("late", World::spec(1), Some(id));
     world.settle();
     assert_ne!(world.id("late"), id, "a permanently deleted id is not reused");
@@ -302,7 +302,7 @@ fn topics_do_not_expire_on_the_evidence_of_a_backup() {
         world.now += SignedDuration::from_hours(25);
         world.settle();
         assert!(!is_recorded(&world, id), "{case}");
-        assert!(world.controller.next_deadline().is_none_or(|due| due > world.now), "{case}");
+        assert!(world.next_deadline().is_none_or(|due| due > world.now), "{case}");
         world.controller.apply_rollback_report(RollbackReport::default(), false);
         world.now += SignedDuration::from_hours(25);
         world.settle();

@@ -206,7 +206,7 @@ fn auto_rebalance_restores_preferred_leaders() {
     world.settle();
     fail_over(&mut world, 0);
     assert!(!world.states("a").iter().all(is_led_by_first));
-    let due = world.controller.next_deadline().unwrap();
+    let due = world.next_deadline().unwrap();
     assert!(due > world.now && due.duration_since(world.now) <= SignedDuration::from_secs(300));
     world.now = due - SignedDuration::from_secs(1);
     world.settle();
@@ -224,7 +224,7 @@ fn auto_rebalance_restores_preferred_leaders() {
 fn leaders_stay_if_auto_rebalance_is_disabled() {
     let mut world = world(6);
     fail_over(&mut world, 0);
-    assert_eq!(world.controller.next_deadline(), None);
+    assert_eq!(world.next_deadline(), None);
     world.now += SignedDuration::from_hours(10);
     world.settle();
     assert!(!world.states("a").iter().all(is_led_by_first));

@@ -138,19 +138,15 @@ fn clock_jumps_neither_trigger_moves_nor_delay_polls() {
 #[test]
 fn nothing_moves_while_balancing_is_blocked() {
     type Change = fn(&mut Fixture, bool);
-    let cases: [(&str, &str, Change); 9] = [
+    let cases: [(&str, &str, Change); 8] = [
         ("Off", "spec.balance.enabled", |fixture, is| fixture.change_cluster(|it| it.balance.enabled = !is)),
         ("Paused", "milena.dev/paused", |fixture, is| fixture.change_cluster(|it| it.paused = is)),
-        ("OlderBrokers", "broker 2", |fixture, is| {
-            fixture.change_brokers(|id, it| it.tells_usage = id != 2 || !is)
-        }),
         ("WaitingForBrokers", "broker 2 does not", |fixture, is| fixture.silent = is.then_some(2)),
         ("WaitingForBrokers", "broker 2 is catching up", |fixture, is| {
             fixture.change_brokers(|id, it| it.draining = id == 2 && is);
         }),
         ("WaitingForBrokers", "broker 2 is down", |fixture, is| {
             fixture.world.start(2, true);
-            fixture.change_brokers(|_, it| it.tells_usage = true);
             is.then(|| fixture.world.kill(2));
         }),
         ("NoMoveHelps", "paused", |fixture, is| {
@@ -182,7 +178,6 @@ fn broker_restart_resets_imbalance_duration() {
     for broker in [2, 1, 0] {
         fixture.pass(LONG - 1);
         fixture.world.start(broker, true);
-        fixture.change_brokers(|_, broker| broker.tells_usage = true);
     }
     fixture.pass(LONG);
     assert_eq!(fixture.moves().len(), 0);
@@ -194,7 +189,6 @@ fn a_broker_that_joins_takes_its_share_first() {
     fixture.pass(LONG);
     fixture.world.start(3, true);
     fixture.disks.insert(3, (100 * GIB, 0));
-    fixture.change_brokers(|_, broker| broker.tells_usage = true);
     set_brokers(&mut fixture.world, 4, &[]);
     fixture.advance_and_report();
     assert!(fixture.message().contains("broker 3 is receiving its share"), "{}", fixture.message());
@@ -264,7 +258,6 @@ fn balancing_defers_to_preferred_leader_elections() {
         fixture.world.kill(0);
         settle(&mut fixture.world);
         fixture.world.start(0, true);
-        fixture.change_brokers(|_, broker| broker.tells_usage = true);
         settle(&mut fixture.world);
         assert_eq!(fixture.traffic(), [0, 16]);
         fixture.pass(60);

@@ -1,13 +1,13 @@
 //! The choice among replicas that are not known to have every committed record (safety rule 8).
 
-use milena_cluster_protocol::log_ends::Deletion;
+use milena_cluster_protocol::log_ends::{self, Deletion, History, PartitionRequest};
 use milena_crds::elections::{ElectionRequest, ElectionType};
 use milena_crds::names;
 use milena_crds::partition::Report;
 use milena_crds::settings::retention::UNCLEAN_ELECTION;
 
 use super::World;
-use crate::{History, Liveness};
+use crate::Liveness;
 
 /// The last leader epoch, log start offset, high watermark and log end offset of a replica.
 type Log = (i32, i64, i64, i64);
@@ -57,10 +57,10 @@ fn respond_with_epochs(world: &mut World, id: i32, log: Log, epochs: Vec<(i32, i
 
 fn respond_with_history(world: &mut World, id: i32, log: Log, history: History) {
     let (last_epoch, log_start, _, log_end) = log;
-    let (key, refuses) = world.controller.wanted_log_ends()[&id][0];
+    let (key, PartitionRequest { leader_epoch: refuses, .. }) = world.controller.wanted_log_ends()[&id][0];
     let report =
         Report { generation: world.brokers[&id].generation, last_epoch, log_start, log_end, refuses };
-    world.controller.apply_log_positions(id, [(key, report)].into(), &[(key, history)].into());
+    world.controller.apply_log_end(id, key, log_ends::Report { position: report, history });
     world.settle();
 }
 
@@ -166,9 +166,9 @@ fn recovery_stops_waiting_for_silent_nonmembers() {
     world.settle();
     respond(&mut world, member, EMPTY);
     assert_eq!(leader(&world), None);
-    world.now = world.controller.next_deadline().unwrap();
+    world.now = world.next_deadline().unwrap();
     world.settle();
-    assert_eq!((leader(&world), world.controller.next_deadline()), (Some(member), None));
+    assert_eq!((leader(&world), world.next_deadline()), (Some(member), None));
 }
 
 #[test]
@@ -202,7 +202,7 @@ fn only_an_automatic_unclean_election_with_records_stops_waiting() {
         }
         respond(&mut world, replica, log);
         assert_eq!(leader(&world), None);
-        world.now = world.controller.next_deadline().unwrap_or(world.now);
+        world.now = world.next_deadline().unwrap_or(world.now);
         world.settle();
         assert_eq!(leader(&world), ends.then_some(replica));
     }
@@ -215,22 +215,23 @@ fn automatic_unclean_election_waits_for_a_member_that_may_be_alive() {
     enable(&mut world);
     respond(&mut world, stale, (0, 0, 0, 1));
     respond(&mut world, empty, EMPTY);
-    assert_eq!((leader(&world), world.controller.next_deadline()), (None, None));
+    assert_eq!((leader(&world), world.next_deadline()), (None, None));
     world.kill(member);
     world.settle();
     assert_eq!(leader(&world), Some(stale));
 }
 
 #[test]
-fn winner_applies_a_missed_deletion_unless_it_is_down_or_an_earlier_release() {
-    let history = |offset| History::default().with_deletion(Deletion::new(0, offset));
+fn winner_applies_a_missed_deletion_unless_it_is_down_or_cannot_apply_deletions() {
+    let history = |offset| History::default().with_deletion(Deletion { leader_epoch: 0, offset });
     for (trigger, is_down) in TRIGGERS.into_iter().flat_map(|it| [(it, false), (it, true)]) {
         let (mut world, [_, short, long]) = offline();
         trigger(&mut world);
         respond_with_history(&mut world, short, (0, 5, 0, 7), history(5));
         respond_with_history(&mut world, long, (0, 0, 0, 9), history(0));
         assert_eq!(leader(&world), None);
-        assert!(world.controller.missed_deletions(long).into_values().eq([Deletion::new(0, 5)]));
+        let [(_, request)] = world.controller.wanted_log_ends()[&long][..] else { panic!("one request") };
+        assert_eq!(request.missed_deletion, history(5).deletion());
         if is_down {
             world.kill(long);
             world.settle();
@@ -239,9 +240,9 @@ fn winner_applies_a_missed_deletion_unless_it_is_down_or_an_earlier_release() {
         }
         assert_eq!(leader(&world), Some(if is_down { short } else { long }));
     }
-    let (mut world, [_, short, earlier_release]) = offline();
+    let (mut world, [_, short, without_history]) = offline();
     request(&mut world);
     respond_with_history(&mut world, short, (0, 5, 0, 7), history(5));
-    respond(&mut world, earlier_release, (0, 0, 0, 9));
-    assert_eq!(leader(&world), Some(earlier_release));
+    respond(&mut world, without_history, (0, 0, 0, 9));
+    assert_eq!(leader(&world), Some(without_history));
 }

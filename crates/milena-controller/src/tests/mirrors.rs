@@ -12,8 +12,8 @@ use milena_crds::mirror::Phase::{Draining, Following, Here, Holding, Returning};
 use milena_crds::mirror::{Lag, MirrorIssue, Serving};
 use milena_crds::names;
 
+use crate::Removal;
 use crate::mirrors::{Mirrors, Reports, is_status_due, new_troubles};
-use crate::{Broker, Removal};
 use fixture::{Fixture, NAME, mirror};
 
 fn with_trouble(mut reports: Reports, reason: &str, stops_cut: bool) -> Reports {
@@ -297,10 +297,6 @@ fn invalid_spec_blocks_new_mirror_but_not_running_mirror() {
         ["TopicsClaimedTwice", "Following"]
     );
     fixture.wanted[1] = mirror("another", &["!orders*"]);
-    let new = fixture.world.brokers[&1].clone();
-    fixture.world.set_broker(1, Broker { follows_mirrors: false, ..new.clone() });
-    assert_eq!((reason(&mut fixture, "another").as_str(), fixture.records.len()), ("BrokersTooOld", 1));
-    fixture.world.set_broker(1, new);
     fixture.steps(2, &[]);
     assert!(fixture.status().conditions.iter().any(|one| one.type_ == "GroupsClaimedTwice"));
     let before = fixture.records.clone();

@@ -143,7 +143,7 @@ fn no_topic_expires_while_cluster_is_paused() {
         world.settle();
         (world.controller.summary().deleted, world.controller.summary().missing.len())
     };
-    assert_eq!((kept(&mut world), world.controller.next_deadline()), ((1, 1), None));
+    assert_eq!((kept(&mut world), world.next_deadline()), ((1, 1), None));
     pause_cluster(&mut world, false);
     assert_eq!(kept(&mut world), (0, 0));
 }

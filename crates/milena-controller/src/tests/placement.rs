@@ -18,8 +18,6 @@ fn brokers(count: i32, racks: Option<i32>) -> Brokers {
         lists_topics: false,
         node: None,
         keeps_deleted: false,
-        tells_usage: false,
-        follows_mirrors: false,
         deleted_for_good: Default::default(),
     };
     (0..count).map(|id| (id, broker(id))).collect()

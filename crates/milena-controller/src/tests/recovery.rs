@@ -1,5 +1,6 @@
 //! Recovery elections after all replicas lost power (safety rule 8).
 
+use milena_cluster_protocol::log_ends::PartitionRequest;
 use milena_crds::partition::{Generation, PartitionState, Report};
 
 use super::World;
@@ -23,9 +24,11 @@ fn report(world: &World, id: i32, last_epoch: i32, log_end: i64, refuses: i32) -
 
 /// Responds to all log end requests for a broker.
 fn respond(world: &mut World, id: i32, last_epoch: i32, log_end: i64) {
-    for (key, epoch) in world.controller.wanted_log_ends().remove(&id).unwrap_or_default() {
+    for (key, PartitionRequest { leader_epoch: epoch, .. }) in
+        world.controller.wanted_log_ends().remove(&id).unwrap_or_default()
+    {
         let report = report(world, id, last_epoch, log_end, epoch);
-        world.controller.apply_log_end(id, key, report);
+        world.controller.apply_log_end(id, key, report.into());
     }
     world.settle();
 }
@@ -66,9 +69,11 @@ fn the_new_epoch_is_above_all_that_are_refused() {
     (0..3).for_each(|id| world.start(id, false));
     world.settle();
     for id in 0..3 {
-        for (key, epoch) in world.controller.wanted_log_ends().remove(&id).unwrap() {
+        for (key, PartitionRequest { leader_epoch: epoch, .. }) in
+            world.controller.wanted_log_ends().remove(&id).unwrap()
+        {
             let report = report(&world, id, 1, 1, epoch + 5 * id);
-            world.controller.apply_log_end(id, key, report);
+            world.controller.apply_log_end(id, key, report.into());
         }
     }
     world.settle();
@@ -120,9 +125,11 @@ fn member_with_intact_log_is_elected_normally() {
     respond(&mut world, 1, 1, 1);
     // Broker 2's response has the same log generation as its ISR entry, which proves that it has lost no
     // records. Its Lease shows a different generation, but the Lease is stale.
-    for (key, epoch) in world.controller.wanted_log_ends().remove(&2).unwrap() {
+    for (key, PartitionRequest { leader_epoch: epoch, .. }) in
+        world.controller.wanted_log_ends().remove(&2).unwrap()
+    {
         let kept = Report { generation: before.in_isr(2).unwrap(), ..report(&world, 2, 1, 1, epoch) };
-        world.controller.apply_log_end(2, key, kept);
+        world.controller.apply_log_end(2, key, kept.into());
     }
     world.settle();
     assert_eq!(world.states("a")[0], before);
@@ -154,9 +161,11 @@ fn log_ending_before_another_starts_is_shorter() {
     world.settle();
     // Retention has emptied broker 1's log. It has no last epoch, but all offsets below 9 were committed.
     for (id, last_epoch, log_start, log_end) in [(0, 3, 0, 8), (1, -1, 9, 9), (2, 4, 2, 7)] {
-        for (key, epoch) in world.controller.wanted_log_ends().remove(&id).unwrap() {
+        for (key, PartitionRequest { leader_epoch: epoch, .. }) in
+            world.controller.wanted_log_ends().remove(&id).unwrap()
+        {
             let report = Report { log_start, ..report(&world, id, last_epoch, log_end, epoch) };
-            world.controller.apply_log_end(id, key, report);
+            world.controller.apply_log_end(id, key, report.into());
         }
     }
     world.settle();

@@ -227,8 +227,6 @@ fn controller(brokers: i32, down: &[i32], states: &[PartitionState], least: usiz
             lists_topics: false,
             node: None,
             keeps_deleted: false,
-            tells_usage: false,
-            follows_mirrors: false,
             deleted_for_good: Default::default(),
         };
         controller.apply_broker(id, Some(broker));

@@ -106,7 +106,7 @@ fn the_first_topics_wait_for_all_brokers() {
         let leaders: Vec<_> = world.states(topic).iter().filter_map(|state| state.leader).collect();
         assert_eq!(leaders, [0, 1, 2], "{topic}");
     }
-    assert_eq!(world.controller.next_deadline(), None);
+    assert_eq!(world.next_deadline(), None);
 }
 
 #[test]
@@ -115,7 +115,7 @@ fn first_topics_do_not_wait_for_stopped_broker() {
     world.kill(2);
     world.create("a", 2);
     world.settle();
-    assert_eq!((world.reason("a"), world.controller.next_deadline()), ("Ready".to_owned(), None));
+    assert_eq!((world.reason("a"), world.next_deadline()), ("Ready".to_owned(), None));
 }
 
 #[test]
@@ -139,7 +139,7 @@ fn first_topics_stop_waiting_after_timeout() {
     let mut world = coming_up(2);
     world.create("a", 2);
     world.settle();
-    let deadline = world.controller.next_deadline().unwrap();
+    let deadline = world.next_deadline().unwrap();
     assert!(deadline <= world.now + SignedDuration::from_secs(20));
     world.now = deadline;
     world.settle();
@@ -148,7 +148,7 @@ fn first_topics_stop_waiting_after_timeout() {
     // later is placed at once, although a broker is still missing.
     world.create("b", 2);
     world.settle();
-    assert_eq!((world.reason("b"), world.controller.next_deadline()), ("Ready".to_owned(), None));
+    assert_eq!((world.reason("b"), world.next_deadline()), ("Ready".to_owned(), None));
 }
 
 #[test]
@@ -292,7 +292,7 @@ fn a_missing_topic_is_kept_for_a_day_and_reported() {
     world.restart_controller();
     world.settle();
     assert_eq!(world.controller.partitions(id).len(), 2);
-    assert_eq!(world.controller.next_deadline(), Some(missing[0].keep_until.0));
+    assert_eq!(world.next_deadline(), Some(missing[0].keep_until.0));
     world.now = missing[0].keep_until.0;
     world.settle();
     assert!(world.controller.partitions(id).is_empty());

@@ -1,10 +1,13 @@
 //! The test harness: an in-memory store, a controller and the loop between them. Every write is validated.
 
 use std::collections::BTreeMap;
+use std::mem::take;
 use std::sync::Arc;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
+use milena_cluster_protocol::log_ends::PartitionRequest;
+use milena_cluster_protocol::usage::{self, Disk};
 use milena_crds::balance::Pinned;
 use milena_crds::deleted::DeletedTopic;
 use milena_crds::partition::{Generation, PartitionKey, PartitionState, Report, check_transition};
@@ -34,6 +37,8 @@ pub(crate) struct World {
     pub restored: Option<String>,
     /// Whether brokers respond to every log end request at once, with an empty log.
     pub reports_empty_logs: bool,
+    /// Whether brokers respond to every usage request at once, with a large empty disk.
+    pub reports_empty_disks: bool,
     uids: u128,
 }
 
@@ -52,6 +57,7 @@ impl World {
             unclean: 0,
             restored: None,
             reports_empty_logs: false,
+            reports_empty_disks: true,
             uids: 0,
         };
         // Disable periodic preferred leader elections unless a test enables them.
@@ -90,8 +96,6 @@ impl World {
             lists_topics: false,
             node: None,
             keeps_deleted: true,
-            tells_usage: false,
-            follows_mirrors: true,
             deleted_for_good: Default::default(),
         };
         self.set_broker(id, broker);
@@ -171,7 +175,7 @@ impl World {
     /// Executes the controller's next planned writes. Returns true if there was nothing to do.
     pub fn step(&mut self) -> bool {
         let mut plan = self.controller.plan(self.now);
-        while plan == Plan::default() && self.is_planning() {
+        while plan == Plan::default() && (self.report_empty_disks() || self.is_planning()) {
             plan = self.controller.plan(self.now);
         }
         let idle = plan.chunks.is_empty()
@@ -190,14 +194,35 @@ impl World {
         self.controller.planner.placer.planning_deadline().is_some_and(|deadline| deadline <= self.now)
     }
 
+    /// Returns the controller's next deadline, apart from its periodic polls for disk usage and load.
+    pub fn next_deadline(&mut self) -> Option<Timestamp> {
+        let placer = &mut self.controller.planner.placer;
+        let pollers = (take(&mut placer.load_balancer), take(&mut placer.reassignments.usage));
+        let deadline = self.controller.next_deadline();
+        let placer = &mut self.controller.planner.placer;
+        (placer.load_balancer, placer.reassignments.usage) = pollers;
+        deadline
+    }
+
+    /// Responds to all usage requests, unless the test does that itself. Returns whether there were any.
+    fn report_empty_disks(&mut self) -> bool {
+        let wanted =
+            if self.reports_empty_disks { self.controller.wanted_usage() } else { Default::default() };
+        for &broker in &wanted {
+            let (epoch, disks) = (self.brokers[&broker].epoch, vec![Disk { size: 1 << 50, used: 0 }]);
+            self.controller.apply_usage(usage::Response { broker, epoch, disks, ..Default::default() });
+        }
+        !wanted.is_empty()
+    }
+
     /// Responds to all log end requests. Returns whether there were any.
     fn report_empty_logs(&mut self) -> bool {
         let wanted = self.controller.wanted_log_ends();
         for (id, partitions) in &wanted {
             let generation = self.brokers[id].generation;
-            for &(key, refuses) in partitions {
+            for &(key, PartitionRequest { leader_epoch: refuses, .. }) in partitions {
                 let report = Report { generation, last_epoch: -1, log_start: 0, log_end: 0, refuses };
-                self.controller.apply_log_end(*id, key, report);
+                self.controller.apply_log_end(*id, key, report.into());
             }
         }
         !wanted.is_empty()

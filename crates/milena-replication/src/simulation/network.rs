@@ -2,7 +2,6 @@
 
 use milena_cluster_protocol::known_states::PartitionRequest;
 use milena_controller::ChunkWrite;
-use milena_crds::partition::Report;
 use milena_test_support::random::Random;
 
 use super::log::Record;
@@ -102,7 +101,7 @@ pub enum Message {
         life: u32,
         broker: usize,
         partition: usize,
-        report: (Report, milena_controller::History),
+        report: milena_controller::log_ends::Report,
     },
     /// An operator requests a broker's last known state of a partition.
     KnownStateRequest {

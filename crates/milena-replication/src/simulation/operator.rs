@@ -108,8 +108,6 @@ impl Operator {
                     lists_topics: false,
                     node: None,
                     keeps_deleted: false,
-                    tells_usage: false,
-                    follows_mirrors: false,
                     deleted_for_good: Default::default(),
                 },
             )

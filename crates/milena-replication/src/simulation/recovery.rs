@@ -1,6 +1,6 @@
 //! Simulated recovery elections (safety rule 8), in which operators request log end offsets from brokers.
 
-use milena_controller::History;
+use milena_controller::log_ends::{self, History, PartitionRequest};
 use milena_crds::partition::{PartitionKey, Report};
 
 use super::network::Message;
@@ -17,7 +17,7 @@ impl World {
         }
         let life = self.operators[at].life;
         for (broker, requested) in self.operators[at].controller.wanted_log_ends() {
-            for (key, epoch) in requested {
+            for (key, PartitionRequest { leader_epoch: epoch, .. }) in requested {
                 let (to, partition) =
                     (usize::try_from(broker).unwrap(), usize::try_from(key.partition).unwrap());
                 let request = Message::LogEndRequest { from: at, life, to, partition, epoch };
@@ -43,7 +43,8 @@ impl World {
         let mut epochs: Vec<_> =
             (log.log_start()..log.log_end()).filter_map(|at| Some((log.epoch_at(at)?, at))).collect();
         epochs.dedup_by_key(|(epoch, _)| *epoch);
-        let report = (report, History::new(process.parts[partition].high_watermark, epochs));
+        let history = History::new(process.parts[partition].high_watermark, epochs);
+        let report = log_ends::Report { position: report, history };
         self.trace(|| format!("broker {broker} reports its log end for partition {partition}: {report:?}"));
         self.publish(broker, partition);
         let response = Message::LogEndResponse { to: from, life, broker, partition, report };
@@ -57,7 +58,7 @@ impl World {
         life: u32,
         broker: usize,
         partition: usize,
-        (report, history): (Report, History),
+        report: log_ends::Report,
     ) {
         if self.operators[at].life != life {
             return;
@@ -71,15 +72,16 @@ impl World {
             let others = self.operators[at].facts.clone();
             for (other, lease) in others.into_iter().filter(|(other, _)| *other != broker) {
                 let generation = lease.generation;
-                let empty =
-                    Report { generation, last_epoch: -1, log_start: 0, log_end: 0, refuses: report.refuses };
-                self.operators[at].controller.apply_log_end(other, key, empty);
+                let empty = Report {
+                    generation,
+                    last_epoch: -1,
+                    log_start: 0,
+                    log_end: 0,
+                    refuses: report.position.refuses,
+                };
+                self.operators[at].controller.apply_log_end(other, key, empty.into());
             }
         }
-        self.operators[at].controller.apply_log_positions(
-            broker,
-            [(key, report)].into(),
-            &[(key, history)].into(),
-        );
+        self.operators[at].controller.apply_log_end(broker, key, report);
     }
 }

@@ -16,7 +16,6 @@ const WITHDRAWN: (&str, &str) = (names::WITHDRAWN, "key");
 
 fn apply_lease(brokers: &mut Brokers, broker: i32, now: Instant, annotations: &[(&str, &str)]) {
     let mut lease = lease(broker, 1, u32::try_from(now.as_secs()).unwrap());
-    lease.annotations_mut().insert(names::FEATURES.to_owned(), "milena.withdrawal.version=1".to_owned());
     lease
         .annotations_mut()
         .extend(annotations.iter().map(|&(name, value)| (name.to_owned(), value.to_owned())));
@@ -75,16 +74,6 @@ fn withdrawal_ends_when_no_other_broker_is_up() {
     apply_lease(&mut brokers, 1, START, &[DEAD]);
     (0..2).for_each(|broker| brokers.apply_reachability(broker, false, START));
     assert!(matches!(changes(&brokers)[..], [(0, AddLabel(_))]));
-}
-
-#[test]
-fn no_broker_is_withdrawn_while_an_older_broker_would_advertise_it() {
-    let mut brokers = declared_dead();
-    brokers.apply_reachability(0, false, START);
-    apply_lease(&mut brokers, 1, EXPIRED, &[(names::FEATURES, "group.version=1")]);
-    assert_eq!(changes(&brokers), []);
-    apply_lease(&mut brokers, 1, EXPIRED, &[]);
-    assert!(matches!(changes(&brokers)[..], [(0, MarkWithdrawn(_))]));
 }
 
 #[test]

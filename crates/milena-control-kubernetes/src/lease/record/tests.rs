@@ -1,5 +1,6 @@
-use milena_control::cluster::Features;
-use milena_crds::names;
+use milena_cluster_protocol::features::CHECKED_TIMESTAMPS;
+use milena_crds::deleted::PermanentDeletions;
+use uuid::Uuid;
 
 use super::*;
 
@@ -24,8 +25,12 @@ fn endpoint() -> Endpoint {
     Endpoint { port: 9091, key: "5c".repeat(32).parse().unwrap() }
 }
 
+fn serving() -> LeaseReport {
+    life("any").initial_report()
+}
+
 fn leaving() -> LeaseReport {
-    LeaseReport { phase: Phase::Draining, ..LeaseReport::default() }
+    LeaseReport { draining: true, ..serving() }
 }
 
 fn owner() -> OwnerReference {
@@ -56,7 +61,7 @@ fn a_renewal_changes_only_the_renew_time() {
     let life = life("demo-1/a");
     let first = life.first(4, owner(), Timestamp::UNIX_EPOCH);
     let later = Timestamp::from_second(1).unwrap();
-    let mut renewed = life.renewed(first.clone(), 4, &LeaseReport::default(), later);
+    let mut renewed = life.renewed(first.clone(), 4, &serving(), later);
     renewed.spec.as_mut().unwrap().renew_time = Some(MicroTime(Timestamp::UNIX_EPOCH));
     assert_eq!(renewed, first);
 }
@@ -70,7 +75,7 @@ fn a_new_incarnation_raises_the_epoch_and_drops_old_annotations() {
     assert_eq!(new.holder(&draining), Holder::Other { identity: "demo-1/a".into(), epoch: 4 });
     let epoch = next_epoch(Some(&draining), 0);
     let later = Timestamp::from_second(9).unwrap();
-    let taken = new.renewed(draining, epoch, &LeaseReport::default(), later);
+    let taken = new.renewed(draining, epoch, &serving(), later);
     assert_eq!(annotation(&taken, names::DRAINING), None);
     assert_eq!(annotation(&taken, "mine"), Some("stays"));
     let spec = taken.spec.unwrap();
@@ -80,7 +85,12 @@ fn a_new_incarnation_raises_the_epoch_and_drops_old_annotations() {
 #[test]
 fn a_released_lease_is_free_and_keeps_its_epoch() {
     let life = life("demo-1/a");
-    let lease = life.released(life.first(4, owner(), Timestamp::UNIX_EPOCH), 4, Timestamp::UNIX_EPOCH);
+    let lease = life.released(
+        life.first(4, owner(), Timestamp::UNIX_EPOCH),
+        4,
+        serving().features,
+        Timestamp::UNIX_EPOCH,
+    );
     assert_eq!(life.holder(&lease), Holder::Free);
     assert_eq!(annotation(&lease, names::DRAINING), Some("true"));
     assert_eq!(next_epoch(Some(&lease), 0), 5);
@@ -100,22 +110,22 @@ fn a_lease_names_what_its_broker_cannot_serve() {
     let first = life.first(4, owner(), Timestamp::UNIX_EPOCH);
     assert_eq!(annotation(&first, names::OFFLINE_PARTITIONS), None);
     let text = "67e55044-10b1-426f-9247-bb680e5fe0c8/0,12";
-    let report = LeaseReport { offline: text.parse().unwrap(), ..LeaseReport::default() };
+    let report = LeaseReport { offline: text.parse().unwrap(), ..serving() };
     let troubled = life.renewed(first, 4, &report, Timestamp::UNIX_EPOCH);
     assert_eq!(annotation(&troubled, names::OFFLINE_PARTITIONS), Some(text));
     assert_eq!(annotation(&troubled, names::DRAINING), None);
-    let recovered = life.renewed(troubled, 4, &LeaseReport::default(), Timestamp::UNIX_EPOCH);
+    let recovered = life.renewed(troubled, 4, &serving(), Timestamp::UNIX_EPOCH);
     assert_eq!(annotation(&recovered, names::OFFLINE_PARTITIONS), None);
 }
 
 #[test]
 fn a_lease_reports_remaining_bytes_during_a_reassignment() {
     let life = life("demo-1/a");
-    let report = LeaseReport { to_send: 7, ..LeaseReport::default() };
+    let report = LeaseReport { bytes_to_send: 7, ..serving() };
     let moving =
         life.renewed(life.first(4, owner(), Timestamp::UNIX_EPOCH), 4, &report, Timestamp::UNIX_EPOCH);
     assert_eq!(annotation(&moving, names::BYTES_TO_SEND), Some("7"));
-    let over = life.renewed(moving, 4, &LeaseReport::default(), Timestamp::UNIX_EPOCH);
+    let over = life.renewed(moving, 4, &serving(), Timestamp::UNIX_EPOCH);
     assert_eq!(annotation(&over, names::BYTES_TO_SEND), None);
 }
 
@@ -126,7 +136,7 @@ fn a_renewal_clears_the_dead_mark() {
     assert!(!is_marked_dead(&lease));
     lease.metadata.annotations.get_or_insert_default().insert(names::BELIEVED_DEAD.into(), "4".into());
     assert!(is_marked_dead(&lease));
-    assert!(!is_marked_dead(&life.renewed(lease, 4, &LeaseReport::default(), Timestamp::UNIX_EPOCH)));
+    assert!(!is_marked_dead(&life.renewed(lease, 4, &serving(), Timestamp::UNIX_EPOCH)));
 }
 
 #[test]
@@ -140,7 +150,7 @@ fn stale_directories_are_detected_by_the_broker_epoch() {
 
 #[test]
 fn only_an_unchanged_lease_is_labeled_as_a_renewal() {
-    let (me, now, serving) = (life("demo-1/a"), Timestamp::UNIX_EPOCH, LeaseReport::default());
+    let (me, now, serving) = (life("demo-1/a"), Timestamp::UNIX_EPOCH, serving());
     let first = me.first(1, owner(), now);
     let write = |life: &Incarnation, before: &Lease, report: &LeaseReport| {
         let mut lease = life.renewed(before.clone(), 1, report, now);
@@ -150,10 +160,10 @@ fn only_an_unchanged_lease_is_labeled_as_a_renewal() {
     let is_renewal = |lease: Lease| lease.labels().contains_key(names::RENEWAL);
     let renewed = write(&me, &first, &serving);
     assert!(!is_renewal(first.clone()) && is_renewal(renewed.clone()));
-    assert!(is_renewal(write(&me, &renewed, &LeaseReport { to_send: 7, ..serving.clone() })));
+    assert!(is_renewal(write(&me, &renewed, &LeaseReport { bytes_to_send: 7, ..serving.clone() })));
     assert!(!is_renewal(write(&me, &renewed, &leaving())));
     assert!(!is_renewal(write(&life("demo-1/b"), &renewed, &serving)));
-    assert!(!is_renewal(me.released(renewed.clone(), 1, now)));
+    assert!(!is_renewal(me.released(renewed.clone(), 1, serving.features.clone(), now)));
     let noted = |lease: &Lease, name: &str| {
         let mut lease = lease.clone();
         lease.annotations_mut().insert(name.to_owned(), "1".to_owned());
@@ -165,4 +175,43 @@ fn only_an_unchanged_lease_is_labeled_as_a_renewal() {
         !is_renewal(write(&me, &noted(&first, names::BELIEVED_DEAD), &serving)),
         "the broker is alive after all"
     );
+}
+
+/// Other releases read these Leases during an upgrade.
+#[test]
+fn leases_match_the_golden_file() {
+    let text = include_str!("golden.json").replace("VERSION", env!("CARGO_PKG_VERSION"));
+    let golden: BTreeMap<String, Lease> = serde_json::from_str(&text).unwrap();
+    let (mut life, now, topic) = (life("demo-1/a"), Timestamp::UNIX_EPOCH, Uuid::from_u128(7));
+    life.place.features = Features::supported(true);
+    let idle = life.first(4, owner(), now);
+    assert_eq!(idle, golden["idle"]);
+    assert_eq!(LeaseReport::decode(4, golden["idle"].annotations()), life.initial_report());
+
+    life.place.rack = Some("north".into());
+    let report = LeaseReport {
+        draining: true,
+        offline: format!("{topic}/0,12").parse().unwrap(),
+        older: format!("{topic}/3").parse().unwrap(),
+        deleted_for_good: PermanentDeletions([(topic, Uuid::from_u128(8))].into()),
+        bytes_to_send: 700,
+        object_storage: Some("Denied: 403".into()),
+        is_startup_blocked: true,
+        damage: Some("Repairing: 1 log".into()),
+        owner_tokens: vec![Uuid::from_u128(1), Uuid::from_u128(2)],
+        rollback: Some(r#"{"number":2,"rolledBack":true}"#.into()),
+        ..life.initial_report()
+    };
+    let full = life.renewed(idle, 4, &report, now);
+    assert_eq!(full, golden["full"]);
+    assert_eq!(LeaseReport::decode(4, golden["full"].annotations()), report);
+    assert_eq!(life.released(full, 4, report.features, now), golden["released"]);
+}
+
+#[test]
+fn a_released_lease_does_not_restore_a_removed_feature() {
+    let (life, now, mut features) = (life("demo-1/a"), Timestamp::UNIX_EPOCH, serving().features);
+    features.remove(CHECKED_TIMESTAMPS);
+    let released = life.released(life.first(4, owner(), now), 4, features.clone(), now);
+    assert_eq!(LeaseReport::decode(4, released.annotations()).features, features);
 }

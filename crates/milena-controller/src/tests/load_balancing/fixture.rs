@@ -49,9 +49,10 @@ impl Fixture {
         annotate(&mut world, "a", names::PINNED, "");
         let disks = (0..).zip(disks.iter().map(|size| (size * GIB, 0))).collect();
         let loads = partitions.iter().map(|(_, size, traffic)| (*size, *traffic)).collect();
-        let mut fixture = Self { world, disks, loads, producers: BTreeMap::new(), silent: None };
-        fixture.change_brokers(|_, broker| broker.tells_usage = true);
-        fixture
+        // The fixture reports the usage from now on, to a controller that has seen no other reports.
+        world.reports_empty_disks = false;
+        world.restart_controller();
+        Self { world, disks, loads, producers: BTreeMap::new(), silent: None }
     }
 
     pub fn change_brokers(&mut self, change: impl Fn(i32, &mut Broker)) {
@@ -72,7 +73,6 @@ impl Fixture {
         let id = self.disks.len().try_into().unwrap();
         self.world.start(id, true);
         self.disks.insert(id, (disk * GIB, 0));
-        self.change_brokers(|_, broker| broker.tells_usage = true);
         self.change_cluster(|cluster| cluster.brokers += 1);
     }
 

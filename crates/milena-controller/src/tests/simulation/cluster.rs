@@ -35,6 +35,7 @@ impl Simulation {
         let (sizes, added, removed) = Default::default();
         let mut this =
             Self { world: World::new(0), zones, volume: 1 << 50, sizes, silent: None, added, removed };
+        this.world.reports_empty_disks = false;
         this.change(|cluster| cluster.balance.enabled = false);
         this.grow(brokers);
         this.settle();
@@ -83,7 +84,7 @@ impl Simulation {
         self.removed.clear();
         self.world.start(id, true);
         let rack = Some(self.zone(id).to_string());
-        self.world.set_broker(id, Broker { rack, tells_usage: true, ..self.world.brokers[&id].clone() });
+        self.world.set_broker(id, Broker { rack, ..self.world.brokers[&id].clone() });
     }
 
     /// Adds running brokers, and returns their ids.

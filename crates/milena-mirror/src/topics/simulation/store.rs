@@ -83,8 +83,6 @@ impl Store {
             older: Default::default(),
             lists_topics: false,
             keeps_deleted: true,
-            tells_usage: false,
-            follows_mirrors: true,
             deleted_for_good: Default::default(),
         };
         self.controller.apply_broker(0, Some(broker));

@@ -1,3 +1,5 @@
+//! The feature levels that each broker publishes in its Lease. A cluster has the lowest level of its brokers.
+
 use std::{fmt, str::FromStr};
 
 /// The features of this version with their highest levels, under Kafka's names. Clients may use a feature
@@ -47,25 +49,9 @@ pub const OBJECT_STORAGE: &str = "milena.object.storage.version";
 /// responses.
 pub const WITHDRAWAL: &str = "milena.withdrawal.version";
 
-/// The feature that a broker declares if it hands its ISR changes to an operator that asks for them. It is not listed
-/// in ApiVersions responses.
+/// The feature that a broker declares if it hands its ISR changes to an operator that asks for them. Every
+/// supported release does. It is not listed in ApiVersions responses.
 pub const ISR_RELAY: &str = "milena.isr.relay.version";
-
-/// The entry that marks a broker as withdrawn from its Services. No broker declares it for itself, so it is
-/// never a feature of the cluster.
-const WITHDRAWN: &str = "milena.withdrawn";
-
-impl super::BrokerInfo {
-    /// Records that no Service routes to the broker. It still replicates.
-    pub fn mark_withdrawn(&mut self) {
-        self.features.0.push((WITHDRAWN.to_owned(), 1));
-    }
-
-    /// Returns whether the broker is up and clients can connect to it.
-    pub fn is_reachable(&self) -> bool {
-        self.alive && self.features.level(WITHDRAWN) == 0
-    }
-}
 
 /// Features of a broker, or of a cluster, with the highest level of each.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

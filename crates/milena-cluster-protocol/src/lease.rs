@@ -1,0 +1,172 @@
+//! The annotations of a broker's Lease. The broker writes a [`LeaseReport`], and the operator adds
+//! [`OperatorAnnotations`]. The operator and the other brokers read both.
+//!
+//! Users can write Leases too, so decoding skips invalid values.
+
+use std::{collections::BTreeMap, str::FromStr};
+
+use milena_crds::{
+    deleted::PermanentDeletions,
+    names,
+    partition::{Generation, Offline},
+    rollback,
+};
+use uuid::Uuid;
+
+use crate::{Endpoint, PublicKey, features::Features, read_operator};
+
+/// Annotation with [`LeaseReport::owner_tokens`], separated by spaces.
+const OWNER_TOKENS: &str = "milena.dev/owner-tokens";
+
+type Annotations = BTreeMap<String, String>;
+
+/// The state that a broker publishes in its Lease.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct LeaseReport {
+    /// The host and port that are advertised to clients, as `host:port`.
+    pub client_endpoint: Option<String>,
+    /// The internal port and public key of the broker process.
+    pub internal: Option<Endpoint>,
+    /// The IP address of the broker's pod.
+    pub pod_ip: Option<String>,
+    /// The configured failure domain (`broker.rack`).
+    pub rack: Option<String>,
+    /// The log generation, which changes whenever the broker may have lost acknowledged records.
+    pub generation: Option<Generation>,
+    /// The Milena version.
+    pub version: Option<String>,
+    /// The broker's [`VERSION`](crate::VERSION) of this protocol, or 0 if it is not known.
+    pub protocol_version: u32,
+    /// The broker's feature levels.
+    pub features: Features,
+    /// Whether the broker asks the operator to move its leaderships to other brokers.
+    pub draining: bool,
+    /// Partitions that the broker cannot lead.
+    pub offline: Offline,
+    /// Partitions for which the broker's metadata cache has a newer state than the API server, as after an etcd
+    /// restore.
+    pub older: Offline,
+    /// Topics to delete permanently instead of soft-deleting them.
+    pub deleted_for_good: PermanentDeletions,
+    /// Bytes that newly added replicas still have to copy from this broker.
+    pub bytes_to_send: u64,
+    /// Whether the broker can access the bucket: `Ready`, or `Reason: message`. `None` without a bucket.
+    pub object_storage: Option<String>,
+    /// Whether the problem in `object_storage` keeps the broker from opening its logs.
+    pub is_startup_blocked: bool,
+    /// `Reason: message` while logs have damaged records.
+    pub damage: Option<String>,
+    /// The random tokens with which the broker proves that its cluster owns the bucket prefix (safety rule 22).
+    /// An empty list leaves the tokens in the Lease unchanged, because the Lease has the only copy if the broker
+    /// has lost its volume.
+    pub owner_tokens: Vec<Uuid>,
+    /// The encoded [`RollbackReport`](rollback::RollbackReport), if there is anything to report.
+    pub rollback: Option<String>,
+}
+
+impl LeaseReport {
+    /// Writes the report for the broker epoch `epoch`, and keeps all other annotations.
+    pub fn encode(&self, epoch: i32, annotations: &mut Annotations) {
+        let list = |partitions: &Offline| (!partitions.is_empty()).then(|| partitions.to_string());
+        let deletions = &self.deleted_for_good;
+        let startup = self.object_storage.as_ref().map(|_| format!("{epoch} {}", self.is_startup_blocked));
+        for (name, value) in [
+            (names::ENDPOINT, self.client_endpoint.clone()),
+            (names::INTERNAL_ENDPOINT, self.internal.map(|endpoint| endpoint.annotation(epoch))),
+            (names::POD_IP, self.pod_ip.clone()),
+            (names::RACK, self.rack.clone()),
+            (names::LOG_GENERATION, self.generation.map(|generation| generation.to_string())),
+            (names::BROKER_VERSION, self.version.clone()),
+            (names::INTERNAL_VERSION, Some(self.protocol_version.to_string())),
+            (names::FEATURES, Some(self.features.to_string())),
+            (names::DRAINING, self.draining.then(|| true.to_string())),
+            (names::OFFLINE_PARTITIONS, list(&self.offline)),
+            (names::OLDER_STATES, list(&self.older)),
+            (names::DELETED_FOR_GOOD, (!deletions.0.is_empty()).then(|| deletions.to_string())),
+            (names::BYTES_TO_SEND, (self.bytes_to_send > 0).then(|| self.bytes_to_send.to_string())),
+            (names::OBJECT_STORAGE, self.object_storage.clone()),
+            (names::STARTUP_BLOCKED, startup),
+            (names::DAMAGE, self.damage.clone()),
+            (rollback::REPORT, self.rollback.clone()),
+        ] {
+            match value {
+                Some(value) => annotations.insert(name.to_owned(), value),
+                None => annotations.remove(name),
+            };
+        }
+        if !self.owner_tokens.is_empty() {
+            let tokens: Vec<String> = self.owner_tokens.iter().map(Uuid::to_string).collect();
+            annotations.insert(OWNER_TOKENS.to_owned(), tokens.join(" "));
+        }
+    }
+
+    /// Reads the report from the annotations of a Lease whose broker epoch is `epoch`.
+    #[must_use]
+    pub fn decode(epoch: i32, annotations: &Annotations) -> Self {
+        let text = |name| value::<String>(annotations, name);
+        let internal = text(names::INTERNAL_ENDPOINT).and_then(|text| Endpoint::read(&text, epoch));
+        // Without an endpoint for this epoch, the levels are those of a previous process. They must not count,
+        // because some of them allow deletions.
+        let levels = internal.map(|_| annotations);
+        let tokens = text(OWNER_TOKENS).unwrap_or_default();
+        Self {
+            client_endpoint: text(names::ENDPOINT),
+            internal,
+            pod_ip: text(names::POD_IP),
+            rack: text(names::RACK),
+            generation: value(annotations, names::LOG_GENERATION),
+            version: text(names::BROKER_VERSION),
+            protocol_version: levels.and_then(|all| value(all, names::INTERNAL_VERSION)).unwrap_or_default(),
+            features: levels.and_then(|all| value(all, names::FEATURES)).unwrap_or_default(),
+            draining: value(annotations, names::DRAINING).unwrap_or_default(),
+            offline: value(annotations, names::OFFLINE_PARTITIONS).unwrap_or_default(),
+            older: value(annotations, names::OLDER_STATES).unwrap_or_default(),
+            deleted_for_good: value(annotations, names::DELETED_FOR_GOOD).unwrap_or_default(),
+            bytes_to_send: value(annotations, names::BYTES_TO_SEND).unwrap_or_default(),
+            object_storage: text(names::OBJECT_STORAGE),
+            is_startup_blocked: text(names::STARTUP_BLOCKED) == Some(format!("{epoch} true")),
+            damage: text(names::DAMAGE),
+            owner_tokens: tokens.split(' ').filter_map(|token| token.parse().ok()).collect(),
+            rollback: text(rollback::REPORT),
+        }
+    }
+
+    /// Returns whether the broker's address is in another namespace. The Lease was then restored from a backup of
+    /// that namespace, where its broker may still be running.
+    #[must_use]
+    pub fn is_from_outside(&self, namespace: &str) -> bool {
+        let service = self.client_endpoint.as_ref().and_then(|endpoint| endpoint.split_once(".svc:"));
+        service.and_then(|(host, _)| host.rsplit('.').next()).is_some_and(|named| named != namespace)
+    }
+}
+
+/// The annotations that the operator adds to a broker's Lease.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct OperatorAnnotations {
+    /// The public key of the active operator replica.
+    pub key: Option<PublicKey>,
+    /// The zone of the broker's node.
+    pub zone: Option<String>,
+    /// Whether the operator has marked the broker process as dead (safety rule 7). A renewal removes the mark.
+    pub is_marked_dead: bool,
+    /// The public key of the operator replica that has withdrawn the broker from its Services.
+    pub withdrawn_by: Option<String>,
+}
+
+impl OperatorAnnotations {
+    /// Reads the annotations of a Lease whose broker epoch is `epoch`.
+    #[must_use]
+    pub fn decode(epoch: i32, annotations: &Annotations) -> Self {
+        Self {
+            key: annotations.get(names::OPERATOR_KEY).and_then(|text| read_operator(text, epoch)),
+            zone: value(annotations, names::ZONE),
+            is_marked_dead: value(annotations, names::BELIEVED_DEAD) == Some(epoch),
+            withdrawn_by: value(annotations, names::WITHDRAWN),
+        }
+    }
+}
+
+/// Parses an annotation. Returns `None` if it is absent, empty or invalid.
+fn value<T: FromStr>(annotations: &Annotations, name: &str) -> Option<T> {
+    annotations.get(name).filter(|text| !text.is_empty())?.parse().ok()
+}

@@ -34,13 +34,12 @@ pub fn exchange(input: &[u8]) {
         1 => drop(wire::Welcome::decode(frame)),
         2 => {
             let member = Member { broker: 1, generation: Generation::default() };
-            if let Ok(requests) = wire::decode_with_committed(frame.clone(), member) {
+            if let Ok(requests) = wire::decode_requests(frame.clone(), member) {
                 let mut written = wire::RequestFrame::default();
-                for (slot, request, committed) in &requests {
-                    written.push_with_committed(*slot, request, Some(*committed));
+                for (slot, request) in &requests {
+                    written.push(*slot, request);
                 }
-                // The bytes can differ, because a missing committed offset is decoded as 0.
-                let decoded = wire::decode_with_committed(written.take_frame().freeze(), member);
+                let decoded = wire::decode_requests(written.take_frame().freeze(), member);
                 assert!(requests.is_empty() || decoded == Ok(requests), "requests do not round-trip");
             }
         }
@@ -93,12 +92,12 @@ fn written(all: Vec<PartitionResponse<Bytes>>) -> Vec<u8> {
 
 /// Returns a seed input of each message type for [`exchange`].
 pub fn exchange_examples() -> Vec<Vec<u8>> {
-    let hello = [&[0, 0x4d, 0x49, 0, 1][..], &[0; 16]].concat();
+    let hello = [&[0, 0x4d, 0x49, 0, 1][..], &[0; 16], &[0, 4]].concat();
     let request =
         |kind: u8, rest: &[u8]| [&[2, 0, 0, 0, 2, 0, 0, 0, 1, kind], rest, &[0, 0, 0, 2, 2]].concat();
     let response_frame = |kind: u8, rest: &[u8]| [&[3, 0, 0, 0, 1][..], &[1; 16], &[kind], rest].concat();
     let records = [&[0; 16][..], &[0, 0, 0, 2, b'a', b'b']].concat();
-    let welcome = [&[1][..], &wire::Welcome::new(3).encode()].concat();
+    let welcome = [&[1][..], &wire::Welcome { leader: 3 }.encode()].concat();
     let one = [0, 0, 0, 1];
     let transport = [
         [&[4, 0x4d, 0x80, 2][..], &[1; 36]].concat(),
@@ -110,7 +109,6 @@ pub fn exchange_examples() -> Vec<Vec<u8>> {
     [
         hello,
         welcome,
-        request(1, &[1; 44]),
         request(7, &[1; 52]),
         response_frame(0, &[]),
         response_frame(1, &[1; 12]),

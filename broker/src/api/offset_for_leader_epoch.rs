@@ -18,8 +18,7 @@ use super::{Call, ingress::ForLeaders};
 
 /// The version that brokers send to each other.
 pub(super) const PROXIED_VERSION: i16 = 4;
-/// Tagged field of a partition in which its leader sends the header of a producer's batch. Brokers of 0.2.1 and
-/// earlier ignore it.
+/// Tagged field of a partition in which its leader sends the header of a producer's batch.
 pub(super) const BATCH_HEADER_TAG: i32 = 0x4d81;
 /// The response to [`BATCH_HEADER_TAG`] if the batch overtakes a batch that failed at this broker.
 pub(super) const OVERTAKES: ResponseError = ResponseError::OutOfOrderSequenceNumber;

@@ -34,7 +34,7 @@ use super::{
     parked::{is_long_poll, park},
     pipeline::Pipeline,
 };
-use crate::{api, broker::Broker, reports};
+use crate::{api, broker::Broker};
 
 /// Interval between checks for a disconnected client during a slow request.
 const DISCONNECT_CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -147,18 +147,6 @@ pub async fn serve(
         match event {
             Event::ResponseReady => client.respond_to_oldest().await?,
             Event::Frame(frame) => match frame? {
-                Some(frame) if milena_peers::is_exchange(&frame.bytes) => {
-                    // The peer is a broker, so size its socket buffers as if it were the only connection.
-                    // Client buffers shrink as connections are added, but there are only a few brokers.
-                    client.connection.prepare(&config, 1)?;
-                    return milena_peers::serve_first_release(
-                        client.connection,
-                        frame.bytes,
-                        client.broker.peers.clone(),
-                        stop,
-                    )
-                    .await;
-                }
                 Some(frame) if login.begins_again(&frame.bytes) => {
                     client.respond_to_pending().await?;
                     let Client { connection, broker, .. } = &mut client;
@@ -223,10 +211,6 @@ impl Client {
             return Ok(());
         }
         self.respond_to_pending().await?;
-        if let Some(question) = milena_peers::question_of_first_release(&self.broker.peers, &frame.bytes) {
-            let response = reports::respond(&self.broker, &question?);
-            return write_bytes(&self.connection, &self.broker.node, &response).await;
-        }
         self.handle_request(frame, timer).await
     }
 

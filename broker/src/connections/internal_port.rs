@@ -15,7 +15,6 @@ use milena_node::{
     write::{write_bytes, write_frame},
 };
 use milena_peers::{
-    OperatorConnection,
     frame::{self, Frames},
     identity::{Proven, receive, until_replaced},
     relay_isr_changes, session,
@@ -128,7 +127,6 @@ async fn serve_member(
     mut stop: watch::Receiver<bool>,
 ) -> io::Result<()> {
     let mut frames = Frames::new(broker.node.config().max_frame_bytes);
-    let _operator = (member == Member::Operator).then(|| OperatorConnection::register(&broker.peers));
     loop {
         let frame = tokio::select! {
             biased;

@@ -4,7 +4,6 @@
 use std::{sync::Arc, time::Instant};
 
 use milena_config::ReplicaSelector;
-use milena_control::cluster::NEARBY_READS;
 use milena_net::Peer;
 use milena_node::node::Node;
 use milena_replicas::{FetchFrom, Fetched, Partition, PartitionError, View};
@@ -55,8 +54,7 @@ pub struct Nearby {
     /// consumer may ignore redirects to a follower.
     is_implicit: bool,
     /// Whether the consumer opted in to follower fetching in Kafka's way: it sent `client.rack`, and the
-    /// broker has `replica.selector.class` set. Any other consumer is redirected to a follower only if that
-    /// follower's broker declares that it can serve such consumers (the `NEARBY_READS` feature).
+    /// broker has `replica.selector.class` set.
     pub(super) is_chosen: bool,
     library: Library,
 }
@@ -146,11 +144,7 @@ impl Nearby {
         if self.is_here || !replica.is_leader() {
             return None;
         }
-        let is_fit = |id: &i32| {
-            self.is_chosen
-                || view.image.live_broker(*id).is_some_and(|broker| broker.features.level(NEARBY_READS) > 0)
-        };
-        let nearer = || replica.nearer_replica(&view.image, &self.zone, offset).filter(is_fit);
+        let nearer = || replica.nearer_replica(&view.image, &self.zone, offset);
         if !self.is_implicit {
             return nearer();
         }
@@ -180,7 +174,7 @@ impl Nearby {
 
 #[cfg(test)]
 mod tests {
-    use milena_control::cluster::{BrokerInfo, Features};
+    use milena_control::cluster::BrokerInfo;
     use milena_replicas::{FollowerSlot, testing::leads};
     use milena_replication::{FollowerFetch, Source};
 
@@ -188,7 +182,7 @@ mod tests {
     use crate::testing::broker_info;
 
     #[test]
-    fn only_opted_in_consumers_are_redirected_to_an_older_release() {
+    fn consumers_are_redirected_to_a_live_follower_in_their_zone() {
         const FOLLOWER: &str = "1.00000002-0";
         let partition = leads(4);
         let state =
@@ -204,12 +198,11 @@ mod tests {
         );
 
         let address = "127.0.0.1:9092".parse().unwrap();
-        let older = || "group.version=1".parse().unwrap();
-        for (features, is_chosen, sent_to) in
-            [(Features::supported(false), false, Some(1)), (older(), false, None), (older(), true, Some(1))]
+        for (alive, is_chosen, sent_to) in
+            [(true, false, Some(1)), (true, true, Some(1)), (false, false, None)]
         {
             let mut view = View::default();
-            let follower = BrokerInfo { rack: Some("b".into()), features, ..broker_info(true) };
+            let follower = BrokerInfo { rack: Some("b".into()), ..broker_info(alive) };
             Arc::make_mut(&mut view.image).brokers.insert(1, follower);
             let consumer = Nearby {
                 zone: "b".into(),

@@ -49,10 +49,9 @@ impl Schemas {
         let frame =
             self.peers.ask_frame(source.leader, frame, FORWARD_TIMEOUT).await.map_err(|why| match why {
                 PeerRequestError::NotSent(_) => source.failed(&why),
-                PeerRequestError::Lost(_) => undecided(&format!(
-                    "no response from its leader, broker {}, which may run an earlier release: {why}",
-                    source.leader
-                )),
+                PeerRequestError::Lost(_) => {
+                    undecided(&format!("no response from its leader, broker {}: {why}", source.leader))
+                }
             })?;
         let SchemaResponse { status, body } =
             SchemaResponse::decode(&frame).map_err(|error| undecided(&error))?;

@@ -9,7 +9,6 @@ use std::{
 use bytes::Bytes;
 use milena_archive::tier::{Located, ReadRequest, TierError};
 use milena_cluster_protocol::repair::{Request, Response};
-use milena_control::cluster::LOG_REPAIR;
 use milena_node::node::Node;
 use milena_records::{Batches, crc32c};
 use milena_replicas::{Damage, Partition, RepairState};
@@ -109,11 +108,7 @@ impl<'a> Copies<'a> {
             Some(reason) => RepairState::Blocked(reason.clone()),
             None => RepairState::Lost,
         };
-        // A broker of an earlier release cannot be asked for a copy, but it can serve consumers.
-        let can_serve = |id: &i32| match found {
-            Some(source) => source == Source::Broker(*id) && !is_missing,
-            None => self.supports_repair(*id) == Some(false),
-        };
+        let can_serve = |id: &i32| found == Some(Source::Broker(*id)) && !is_missing;
         damage.served_by = self.replica.state().isr.iter().map(|member| member.broker).find(can_serve);
     }
 
@@ -150,20 +145,13 @@ impl<'a> Copies<'a> {
     /// Returns the other in-sync replicas that can provide records.
     pub(super) fn comparable_brokers(&self) -> impl Iterator<Item = i32> {
         self.sources.iter().enumerate().filter_map(|(copy, source)| match *source {
-            Source::Broker(id) if self.is_in_sync(copy) && self.supports_repair(id) == Some(true) => Some(id),
+            Source::Broker(id) if self.is_in_sync(copy) && self.is_alive(id) => Some(id),
             _ => None,
         })
     }
 
-    /// Returns `None` if the broker is down.
-    fn supports_repair(&self, id: i32) -> Option<bool> {
-        self.scrubber
-            .peers
-            .node
-            .view()
-            .image
-            .live_broker(id)
-            .map(|broker| broker.features.level(LOG_REPAIR) > 0)
+    fn is_alive(&self, id: i32) -> bool {
+        self.scrubber.peers.node.view().image.live_broker(id).is_some()
     }
 
     /// Reads the first part of `offsets` from a broker. If it has the `known` batches, they are not transferred.
@@ -173,8 +161,8 @@ impl<'a> Copies<'a> {
         offsets: Range<i64>,
         known: Option<&Bytes>,
     ) -> Result<Chunk, &'static str> {
-        if !self.supports_repair(id).ok_or("is down")? {
-            return Err("must be upgraded before it can provide a copy");
+        if !self.is_alive(id) {
+            return Err("is down");
         }
         let mut request = Request::new(self.replica.topic_id, self.replica.index, offsets.clone());
         request.known_crc = known.map(|batches| crc32c(batches));

@@ -60,15 +60,17 @@ fn follower_leaves(partition: &PartitionInfo, follower: i32) -> Vec<u8> {
     hello.put_i32(follower);
     hello.put_u64(0);
     hello.put_i32(partition.leader);
+    hello.put_i16(4);
     let mut requests = Vec::new();
     requests.put_u32(2);
     requests.put_u32(0);
-    requests.put_u8(1);
+    requests.put_u8(7);
     requests.put_slice(partition.topic.as_bytes());
     requests.put_i32(0);
     requests.put_i32(partition.epoch);
     requests.put_i64(0);
     requests.put_i32(-1);
+    requests.put_i64(0);
     requests.put_i64(0);
     requests.put_u32(0);
     requests.put_u8(4);

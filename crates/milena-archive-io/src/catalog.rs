@@ -110,8 +110,8 @@ pub(super) async fn maintain_restore_points(storage: &Storage, broker: &Services
     }
 }
 
-/// Writes one restore point. It captures all partitions and offsets at the same instant, unless a broker
-/// still runs a Milena version that does not support consistent restore points.
+/// Writes one restore point. It captures all partitions and offsets at the same instant, unless a broker has no
+/// bucket yet or would not keep the objects that such a restore point needs (safety rule 23).
 pub(super) async fn write(storage: &Storage, broker: &Services) -> Result<(), String> {
     if !supports_consistent_restore_points(broker) {
         return write_without_cut(storage, broker).await;

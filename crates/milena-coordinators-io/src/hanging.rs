@@ -228,8 +228,8 @@ impl Checker {
             // The same coordinator did not know the transaction before, so it now describes a later one.
             (Verdict::Current { index }, Some(Doubt::Hanging(epochs)))
                 if epochs.get(index) == self.coordinator_epochs.get(index) => {}
-            (Verdict::Unsupported, Some(Doubt::Hanging(_))) | (_, None) => {}
-            (Verdict::Current { .. } | Verdict::Unsupported, _) => _ = partition.set_doubt(open, None),
+            (_, None) => {}
+            (Verdict::Current { .. }, _) => _ = partition.set_doubt(open, None),
         }
         true
     }

@@ -82,8 +82,6 @@ impl Query {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) enum Verdict {
     Unknown,
-    /// The coordinator runs an earlier release.
-    Unsupported,
     Unavailable,
     /// The coordinator of this partition of `__transaction_state` will send the marker.
     Current {
@@ -135,7 +133,7 @@ async fn request_from(
     if leader == node.id {
         return Some(local_verdicts(coordinators, indexes, queries).await);
     }
-    // An earlier release ignores the tag. No transaction has this state, so that response is empty.
+    // If the tag is ignored, the filter keeps the response empty, because no transaction has this state.
     let request = ListTransactionsRequest::default()
         .with_state_filters(vec!["Dead".into()])
         .with_unknown_tagged_field(OUTCOMES_TAG, serde_json::to_vec(&(indexes, queries)).ok()?.into());
@@ -143,10 +141,7 @@ async fn request_from(
         response = coordinators.peers.ask(leader, 0, &request, RESPONSE_TIMEOUT) => response.ok()?,
         _ = node.wait_for(RESPONSE_TIMEOUT, |view| view.image.live_broker(leader).is_none().then_some(())) => return None,
     };
-    match response.unknown_tagged_fields.get(&OUTCOMES_TAG) {
-        Some(verdicts) => serde_json::from_slice(verdicts).ok(),
-        None => (response.error_code == 0).then(|| vec![Verdict::Unsupported; queries.len()]),
-    }
+    serde_json::from_slice(response.unknown_tagged_fields.get(&OUTCOMES_TAG)?).ok()
 }
 
 /// Handles another broker's value of [`OUTCOMES_TAG`]. Returns `None` if it is malformed.

@@ -21,9 +21,6 @@ use ingress::Queue;
 pub use ingress::{BatchResult, ForwardedRequest, PendingResults, ProducerSession, RequestHead, Route};
 pub use true_leaders::TrueLeaderClients;
 
-/// The lowest level of the [`OBJECT_STORAGE`] feature that includes this transport.
-const FEATURE_LEVEL: i16 = 3;
-
 /// A broker's state for replication through object storage.
 pub struct TransportState {
     /// The clients that receive the true leaders.
@@ -64,7 +61,7 @@ impl TransportState {
 
     /// Records whether every live broker supports the transport.
     pub fn update_support(&self, image: &ClusterImage) {
-        self.is_supported.store(image.features().level(OBJECT_STORAGE) >= FEATURE_LEVEL, Ordering::Relaxed);
+        self.is_supported.store(image.features().level(OBJECT_STORAGE) > 0, Ordering::Relaxed);
     }
 
     /// Stops collecting requests for the bucket, and waits for those in flight.

@@ -9,7 +9,7 @@ use std::{
 
 use backon::{BackoffBuilder as _, ExponentialBuilder};
 use bytes::Bytes;
-use futures::{StreamExt as _, future::OptionFuture, stream::FuturesUnordered};
+use futures::{StreamExt as _, stream::FuturesUnordered};
 use milena_cluster_protocol::Member;
 use milena_isolation::WritePacer;
 use milena_net::{Connection, FairShare, LazyTimer};
@@ -66,17 +66,9 @@ pub struct Fetcher {
     /// Partitions that need a fetch request, by their slot number in the replication session.
     due: Vec<u32>,
     /// Partitions that this follower has stopped fetching but has not yet told the leader about. Each entry
-    /// has the partition's slot number in the replication session, and its new leader if known.
+    /// has the partition's slot number in the replication session, and its new leader if known. A former
+    /// leader that cannot reach the API server steps down when it learns of the new one.
     left: Vec<(u32, Option<Successor>)>,
-    /// Whether the leader's version of the replication protocol lets this follower report that a partition
-    /// has a new leader. An old leader that cannot reach the API server steps down on such a report.
-    /// Otherwise it would keep acting as the leader while clients wait.
-    supports_successors: bool,
-    /// Whether the leader's protocol level lets this follower report that it is rebuilding a replica from an
-    /// empty log.
-    supports_full_copies: bool,
-    /// Whether the leader's protocol level lets a fetch say where this follower's committed records end.
-    supports_committed: bool,
     failed: HashSet<u32>,
     /// Partitions (by slot number) whose append failure must be reported to the leader.
     stuck: Vec<u32>,
@@ -130,9 +122,6 @@ impl Fetcher {
             next: 0,
             due: Vec::new(),
             left: Vec::new(),
-            supports_successors: false,
-            supports_full_copies: false,
-            supports_committed: false,
             failed: HashSet::new(),
             stuck: Vec::new(),
             unreadable: Vec::new(),
@@ -158,7 +147,7 @@ impl Fetcher {
             }
             let begun = Instant::now();
             if begun < rejoin_at
-                && rejoin::writes_directly(&self.peers, self.leader)
+                && rejoin::leaders_write_directly(&self.peers)
                 && self.followed.values().all(|one| rejoin::can_wait(&one.partition))
             {
                 if !self.pause(rejoin::INTERVAL.min(rejoin_at - begun), &mut commands).await {
@@ -248,10 +237,8 @@ impl Fetcher {
         let hello = Hello { follower, leader: self.leader };
         frame::write(&connection, &[hello.encode().freeze()]).await?;
         let welcome = timeout(READ_TIMEOUT, frames.next(&connection)).await??;
-        let welcome = Welcome::decode(welcome).map_err(super::session::invalid)?;
-        self.supports_successors = welcome.supports_successors();
-        self.supports_full_copies = welcome.supports_full_copies();
-        self.supports_committed = welcome.supports_committed();
+        let welcome = Welcome::decode(welcome)
+            .map_err(|error| super::session::refuse(&self.peers, self.leader, error))?;
         if welcome.leader != self.leader {
             let text = format!("found broker {} at the address of broker {}", welcome.leader, self.leader);
             return Err(io::Error::new(io::ErrorKind::AddrNotAvailable, text));
@@ -270,14 +257,11 @@ impl Fetcher {
         self.unreadable.clear();
         self.due = self.followed.keys().copied().collect();
         self.followed.values_mut().for_each(|one| one.in_flight = None);
-        let (broker, leader, key) =
-            (self.peers.clone(), Member::Broker(self.leader), key_of(&connection).ok());
-        let encrypted = OptionFuture::from(key.map(|_| until_encrypted(&broker, &connection)));
-        let replaced = OptionFuture::from(key.map(|key| until_replaced(&broker, leader, key)));
+        let (broker, leader, key) = (self.peers.clone(), Member::Broker(self.leader), key_of(&connection)?);
         tokio::select! {
             ended = self.run_exchange(commands, &mut frames, &connection) => ended,
-            Some(()) = replaced => Err(io::Error::other("the leader's process was replaced")),
-            Some(()) = encrypted => Err(io::Error::other("reconnecting because replication now requires encryption")),
+            () = until_replaced(&broker, leader, key) => Err(io::Error::other("the leader's process was replaced")),
+            () = until_encrypted(&broker, &connection) => Err(io::Error::other("reconnecting because replication now requires encryption")),
         }
     }
 
@@ -339,7 +323,6 @@ impl Fetcher {
     async fn send_requests(&mut self, connection: &Connection) -> io::Result<()> {
         let mut requests = RequestFrame::default();
         for (number, successor) in std::mem::take(&mut self.left) {
-            let successor = successor.filter(|_| self.supports_successors);
             requests.push(number, &successor.map_or(PartitionRequest::Leave, PartitionRequest::Replaced));
             if requests.len() >= MAX_REQUESTS_PER_FRAME {
                 frame::write(connection, &[requests.take_frame().freeze()]).await?;
@@ -370,10 +353,12 @@ impl Fetcher {
             match next {
                 Some(fetch) => {
                     let log_start = one.partition.reader().log_start_offset();
-                    let request = PartitionRequest::Fetch { topic, partition, fetch, log_start };
-                    let committed = self.supports_committed.then(|| one.partition.known_committed());
-                    requests.push_with_committed(number, &request, committed);
-                    if is_new_to_leader && self.supports_full_copies && one.partition.copies_anew() {
+                    let committed = one.partition.known_committed();
+                    requests.push(
+                        number,
+                        &PartitionRequest::Fetch { topic, partition, fetch, log_start, committed },
+                    );
+                    if is_new_to_leader && one.partition.copies_anew() {
                         requests.push(number, &PartitionRequest::FullCopy);
                     }
                 }
@@ -398,7 +383,7 @@ impl Fetcher {
         if self.reported_sources.replace(sources) != Some(sources)
             || requests.is_empty() && self.last_sent_at.elapsed() >= HEARTBEAT_INTERVAL
         {
-            frame::write(connection, &[wire::encode_copy_sources(sources)]).await?;
+            frame::write(connection, &[wire::encode_heartbeat(sources)]).await?;
             self.last_sent_at = Instant::now();
         }
         if !requests.is_empty() {

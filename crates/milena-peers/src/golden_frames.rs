@@ -50,7 +50,7 @@ fn handshake() {
     assert_eq!(hello.encode(), bytes);
     assert_eq!(Hello::decode(bytes), Ok(hello));
 
-    let (welcome, bytes) = (Welcome::new(7), hex("0001 00000007 0004"));
+    let (welcome, bytes) = (Welcome { leader: 7 }, hex("0001 00000007 0004"));
     assert_eq!(welcome.encode(), bytes);
     assert_eq!(Welcome::decode(bytes), Ok(welcome));
 }
@@ -59,12 +59,12 @@ fn handshake() {
 fn follower_requests() {
     let fetch = FollowerFetch { replica: follower(), leader_epoch: 4, offset: 9, last_epoch: -1 };
     let requests = [
-        (1, PartitionRequest::Fetch { topic: TOPIC, partition: 6, fetch, log_start: 3 }, 8),
-        (2, PartitionRequest::Leave, 0),
-        (3, PartitionRequest::CannotAppend, 0),
-        (4, PartitionRequest::Replaced(Successor { leader: 8, epoch: 5 }), 0),
-        (5, PartitionRequest::FullCopy, 0),
-        (6, PartitionRequest::Unreadable, 0),
+        (1, PartitionRequest::Fetch { topic: TOPIC, partition: 6, fetch, log_start: 3, committed: 8 }),
+        (2, PartitionRequest::Leave),
+        (3, PartitionRequest::CannotAppend),
+        (4, PartitionRequest::Replaced(Successor { leader: 8, epoch: 5 })),
+        (5, PartitionRequest::FullCopy),
+        (6, PartitionRequest::Unreadable),
     ];
     let bytes = hex(&format!(
         "00000006
@@ -76,18 +76,16 @@ fn follower_requests() {
          00000006 06"
     ));
     let mut frame = RequestFrame::default();
-    requests
-        .iter()
-        .for_each(|(slot, request, committed)| frame.push_with_committed(*slot, request, Some(*committed)));
+    requests.iter().for_each(|(slot, request)| frame.push(*slot, request));
     assert_eq!(frame.take_frame(), bytes);
-    assert_eq!(wire::decode_with_committed(bytes, follower()).unwrap(), requests);
+    assert_eq!(wire::decode_requests(bytes, follower()).unwrap(), requests);
 }
 
 #[test]
 fn follower_heartbeat() {
     let bytes = hex("00000000 00000008");
-    assert_eq!(wire::encode_copy_sources(8), bytes);
-    assert_eq!(wire::decode_copy_sources(&bytes), Some(8));
+    assert_eq!(wire::encode_heartbeat(8), bytes);
+    assert_eq!(wire::decode_heartbeat(&bytes), Some(8));
 }
 
 #[test]

@@ -47,8 +47,6 @@ const STAY_LISTED_TIME: Duration = Duration::from_millis(1_500);
 pub struct Health {
     brokers: BTreeMap<i32, BrokerHealth>,
     silence: Option<SilenceLimit>,
-    /// When this broker last saw another broker's process exit or its Lease expire.
-    pub last_death: Option<Instant>,
     /// Whether this broker leaves unresponsive followers in the ISR for now. This is set while the broker
     /// seems to be cut off from the network and is giving up leadership. The followers are then probably
     /// healthy, and must stay in the ISR so that one of them can be elected.
@@ -120,7 +118,7 @@ impl Health {
             let before = std::mem::replace(&mut record.lease, lease);
             match (before, &record.lease) {
                 (_, Lease::Renewed(_)) => record.expired_at = None,
-                (Lease::Renewed(_), _) => (record.expired_at, self.last_death) = (Some(now), Some(now)),
+                (Lease::Renewed(_), _) => record.expired_at = Some(now),
                 _ => {}
             }
         }
@@ -159,12 +157,8 @@ impl Health {
 
     /// Notes that a follower's process has exited: it has no replication session left, and its port refuses
     /// connections. Returns false if that was already known.
-    pub fn on_no_process(&mut self, broker: i32, now: Instant) -> bool {
-        let is_new = !std::mem::replace(&mut self.brokers.entry(broker).or_default().has_no_process, true);
-        if is_new {
-            self.last_death = Some(now);
-        }
-        is_new
+    pub fn on_no_process(&mut self, broker: i32) -> bool {
+        !std::mem::replace(&mut self.brokers.entry(broker).or_default().has_no_process, true)
     }
 
     /// Handles one periodic health check. `round` is the interval between checks.
@@ -209,13 +203,6 @@ impl Health {
             }
             _ => PeerHealth::Well,
         }
-    }
-
-    /// Returns the brokers whose process has exited or whose Lease is not valid.
-    pub fn dead_brokers(&self) -> BTreeSet<i32> {
-        let is_dead =
-            |record: &BrokerHealth| record.has_no_process || !matches!(record.lease, Lease::Renewed(_));
-        self.brokers.iter().filter(|(_, record)| is_dead(record)).map(|(id, _)| *id).collect()
     }
 
     /// Returns whether this broker may have to shrink the ISRs of partitions that it leads. That is the case

@@ -17,7 +17,7 @@ use milena_replication::{Change, Outcome, PeerHealth};
 use parking_lot::Mutex;
 use tokio::{
     sync::{Notify, mpsc, watch},
-    time::{Instant, sleep, timeout_at},
+    time::sleep,
 };
 use tracing::{debug, warn};
 
@@ -25,11 +25,6 @@ use super::{Peers, frame::Frames};
 
 /// Time without a report of progress after which a leader checks whether it can write faster than the operator.
 const STALL_TIMEOUT: Duration = Duration::from_secs(2);
-/// Time that an operator up to 0.2.2 gets for a broker's death, per broker of the cluster. With few leaders, conflicts
-/// cost less than waiting.
-const EARLIER_OPERATOR_WAIT_PER_BROKER: Duration = Duration::from_millis(80);
-/// Number of brokers above which that time no longer grows.
-const MAX_COUNTED_BROKERS: u32 = 12;
 
 type PendingChange = (Arc<Partition>, Change);
 
@@ -39,21 +34,6 @@ pub(super) struct IsrRoutes {
     operator: Mutex<Option<mpsc::UnboundedSender<Vec<PendingChange>>>>,
     direct: Mutex<Vec<PendingChange>>,
     has_direct: Notify,
-    /// Has a receiver for each connection from an operator.
-    operator_connections: watch::Sender<()>,
-}
-
-/// Tells the leader that an operator is connected, until it is dropped.
-#[must_use]
-pub struct OperatorConnection {
-    _receiver: watch::Receiver<()>,
-}
-
-impl OperatorConnection {
-    /// Registers an authenticated connection from an operator.
-    pub fn register(peers: &Peers) -> OperatorConnection {
-        OperatorConnection { _receiver: peers.replication.isr_routes.operator_connections.subscribe() }
-    }
 }
 
 impl IsrRoutes {
@@ -74,30 +54,6 @@ impl IsrRoutes {
         if !changes.is_empty() {
             self.direct.lock().extend(changes);
             self.has_direct.notify_one();
-        }
-    }
-
-    /// Waits until `period` after a death, and for further periods while elections progress, if an operator is connected
-    /// but does not ask for changes. Operators up to 0.2.2 remove dead brokers from the ISRs together with their
-    /// elections, and lose every race with a leader.
-    async fn wait_for_earlier_operator(
-        &self,
-        death: Instant,
-        period: Duration,
-        pending_elections: impl Fn() -> usize,
-    ) {
-        let mut deadline = death + period;
-        if deadline <= Instant::now() {
-            return;
-        }
-        let mut pending = pending_elections();
-        while !self.has_operator() && timeout_at(deadline, self.operator_connections.closed()).await.is_err()
-        {
-            let earlier = std::mem::replace(&mut pending, pending_elections());
-            if pending == 0 || pending == earlier {
-                return;
-            }
-            deadline += period;
         }
     }
 }
@@ -127,26 +83,12 @@ pub(super) async fn write_directly(peers: Arc<Peers>, mut stop: watch::Receiver<
 async fn next_direct_batch(peers: &Peers) -> Vec<PendingChange> {
     let routes = &peers.replication.isr_routes;
     routes.has_direct.notified().await;
-    let last_death = peers.replication.health.lock().last_death;
-    if let Some(last_death) = last_death {
-        let brokers = u32::try_from(peers.node.view().image.brokers.len()).unwrap_or(u32::MAX);
-        let period = EARLIER_OPERATOR_WAIT_PER_BROKER * brokers.clamp(1, MAX_COUNTED_BROKERS);
-        routes.wait_for_earlier_operator(last_death, period, || count_pending_elections(peers)).await;
-    }
     let mut batch = std::mem::take(&mut *routes.direct.lock());
     // A newer state has already resolved the change, so its write could only conflict.
     batch
         .extract_if(.., |(partition, change)| partition.state().partition_epoch > change.old.partition_epoch)
         .for_each(|resolved| complete(peers, &resolved, Outcome::Conflict));
     batch
-}
-
-/// Counts the partitions whose leader is dead.
-fn count_pending_elections(peers: &Peers) -> usize {
-    let image = peers.node.view().image.clone();
-    let dead = peers.replication.health.lock().dead_brokers();
-    let states = image.topics.values().flat_map(|topic| topic.partitions.iter().flatten());
-    states.filter(|state| state.leader.is_some_and(|leader| dead.contains(&leader))).count()
 }
 
 /// The changes that wait for one connection from the operator. They take the direct route when it ends.
@@ -307,26 +249,21 @@ mod tests {
         assert_eq!((routes.has_operator(), routes.direct.lock().len()), (false, 3));
     }
 
-    #[tokio::test(start_paused = true)]
-    async fn direct_writes_wait_after_a_death_only_while_an_operator_is_connected() {
+    #[tokio::test]
+    async fn change_of_an_outdated_state_is_not_written() {
         let folder = tempfile::tempdir().unwrap();
         let (peers, partition) = (peers(cluster(folder.path()), folder.path()), Arc::new(leads(4)));
         let state = partition.state().as_ref().clone();
         let change = (partition.clone(), Change { old: state.clone(), new: state.clone() });
         let write = async || {
-            let start = Instant::now();
             peers.replication.isr_routes.submit(vec![change.clone()]);
-            (next_direct_batch(&peers).await.len(), start.elapsed())
+            next_direct_batch(&peers).await.len()
         };
-        peers.replication.note_no_process(1);
-        assert_eq!(write().await, (1, Duration::ZERO), "there is no operator");
-        let _operator = OperatorConnection::register(&peers);
-        assert_eq!(write().await, (1, EARLIER_OPERATOR_WAIT_PER_BROKER));
-        assert_eq!(write().await, (1, Duration::ZERO), "the time counts from the death");
+        assert_eq!(write().await, 1);
         let mut newer = state;
         newer.partition_epoch += 1;
         partition.act_on(&newer, Source::Store);
-        assert_eq!(write().await.0, 0, "the operator has changed the partition");
+        assert_eq!(write().await, 0, "the operator has changed the partition");
     }
 
     #[tokio::test(start_paused = true)]
@@ -343,23 +280,6 @@ mod tests {
         partition.act_on(&new, Source::Store);
         assert!(next_direct_batch(&peers).await.is_empty());
         assert_eq!(peers.node.metrics.isr_expands.get(), 1);
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn earlier_operator_gets_more_time_only_while_its_elections_progress() {
-        let routes = IsrRoutes::default();
-        let _connection = routes.operator_connections.subscribe();
-        let seconds = async |pending: &[usize]| {
-            let (death, pending) = (Instant::now(), Mutex::new(pending.iter().copied()));
-            routes
-                .wait_for_earlier_operator(death, Duration::from_secs(1), || pending.lock().next().unwrap())
-                .await;
-            death.elapsed().as_secs()
-        };
-        assert_eq!(seconds(&[900, 600, 300, 0]).await, 3);
-        assert_eq!(seconds(&[900, 600, 600]).await, 2, "the operator is stuck");
-        *routes.operator.lock() = Some(mpsc::unbounded_channel().0);
-        assert_eq!(seconds(&[900]).await, 0, "the operator asks for changes");
     }
 
     /// Asks for a confirmation, and returns the message that has it.

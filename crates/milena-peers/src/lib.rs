@@ -17,7 +17,6 @@ mod client;
 mod copy_sources;
 mod fetcher;
 mod fetcher_group;
-mod first_release;
 pub mod frame;
 #[cfg(test)]
 mod golden_frames;
@@ -45,6 +44,7 @@ use std::{
 };
 
 use milena_control::cluster::ClusterImage;
+use milena_net::LogLimiter;
 use milena_node::node::Node;
 use milena_replicas::{Partition, View};
 use milena_replication::PeerHealth;
@@ -65,13 +65,11 @@ use session::Session;
 use throttled::FollowerThrottle;
 
 pub use client::PeerRequestError;
-pub use first_release::{question_of_first_release, serve_first_release};
 pub use identity::Identity;
-pub use isr_routes::{OperatorConnection, relay_isr_changes};
+pub use isr_routes::relay_isr_changes;
 #[cfg(any(test, feature = "testing"))]
 pub use probe::note_hang_up;
 pub use probe::wait_for_next_leader;
-pub use wire::is_exchange;
 
 /// The leader that a replica follows, and in which epoch.
 #[derive(Clone)]
@@ -192,6 +190,8 @@ pub struct Replication {
     isr_checks: mpsc::UnboundedSender<Arc<Partition>>,
     waiting: Mutex<Option<mpsc::UnboundedReceiver<Arc<Partition>>>>,
     isr_routes: IsrRoutes,
+    /// Rate limiter for the warning about a refused handshake, by broker.
+    refusals: LogLimiter,
 }
 
 impl Default for Replication {
@@ -200,6 +200,7 @@ impl Default for Replication {
         Replication {
             fetchers: Mutex::new(Some(HashMap::new())),
             following_since: OnceLock::new(),
+            refusals: LogLimiter::default(),
             followed: Mutex::default(),
             sessions: Mutex::default(),
             copy_sources: Arc::default(),
@@ -265,7 +266,7 @@ impl Replication {
     }
 
     fn note_no_process(&self, follower: i32) {
-        if self.health.lock().on_no_process(follower, Instant::now()) {
+        if self.health.lock().on_no_process(follower) {
             self.deaths.notify_one();
         }
     }

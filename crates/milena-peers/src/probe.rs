@@ -33,26 +33,15 @@ pub async fn reach(peers: &Peers, other: i32) -> io::Result<Connection> {
     let info = peers.node.control.image().borrow().brokers.get(&other).cloned().ok_or_else(|| {
         io::Error::new(io::ErrorKind::NotFound, "the broker is not in the cluster metadata")
     })?;
-    let connection = connect(&info).await?;
-    match info.internal {
-        Some(_) => present(connection, peers, other).await,
-        None => Ok(connection),
-    }
+    present(connect(&info).await?, peers, other).await
 }
 
-/// Connects to a broker by its pod IP, which is known before its DNS name resolves. Uses the client port for
-/// a broker of Milena's first release, which has no internal port.
+/// Connects to a broker's internal port by its pod IP, which is known before its DNS name resolves.
 async fn connect(broker: &BrokerInfo) -> io::Result<Connection> {
-    match broker.internal {
-        Some(endpoint) => {
-            Connection::open(broker.pod_ip.as_deref().unwrap_or(LOOPBACK), endpoint.port, CONNECT_TIMEOUT)
-                .await
-        }
-        None => {
-            let host = broker.pod_ip.as_deref().or(broker.host.as_deref()).unwrap_or(LOOPBACK);
-            Connection::open(host, broker.port, CONNECT_TIMEOUT).await
-        }
-    }
+    let endpoint = broker.internal.ok_or_else(|| {
+        io::Error::new(io::ErrorKind::NotFound, "the broker has not registered an internal port and a key")
+    })?;
+    Connection::open(broker.pod_ip.as_deref().unwrap_or(LOOPBACK), endpoint.port, CONNECT_TIMEOUT).await
 }
 
 /// Checks whether a follower's process is still running after its session ended. If its port refuses
@@ -126,6 +115,7 @@ mod tests {
     use std::cell::Cell;
 
     use futures::FutureExt as _;
+    use milena_cluster_protocol::{Endpoint, KeyPair};
     use milena_replicas::View;
     use milena_standalone::testing::cluster;
     use tokio::{join, net::TcpSocket};
@@ -145,7 +135,8 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let peers = testing::peers(cluster(folder.path()), folder.path());
         let mut image = ClusterImage::default();
-        image.brokers.insert(1, BrokerInfo { port, ..milena_node::testing::broker_info(true) });
+        let internal = Some(Endpoint { port, key: KeyPair::generate().unwrap().public() });
+        image.brokers.insert(1, BrokerInfo { internal, ..milena_node::testing::broker_info(true) });
         peers.set_view(View { image: Arc::new(image), ..View::default() });
         probe_follower(peers.clone(), 1).await;
         let is_dead = peers.replication.current_health().requires_isr_removals();

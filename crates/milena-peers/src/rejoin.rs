@@ -5,7 +5,6 @@
 
 use std::time::Duration;
 
-use milena_control::cluster::ISR_RELAY;
 use milena_replicas::Partition;
 
 use super::Peers;
@@ -23,11 +22,9 @@ pub(super) fn delay(other_leaders: usize) -> Duration {
     INTERVAL * u32::try_from(intervals).unwrap_or(u32::MAX).min(MAX_INTERVALS)
 }
 
-/// Returns whether `leader` probably writes its own ISR changes. The operator needs fewer writes if joins come together.
-pub(super) fn writes_directly(peers: &Peers, leader: i32) -> bool {
-    let can_relay =
-        peers.node.view().image.brokers.get(&leader).is_some_and(|info| info.features.level(ISR_RELAY) > 0);
-    !(can_relay && peers.replication.isr_routes.has_operator())
+/// Returns whether leaders probably write their own ISR changes. The operator needs fewer writes if joins come together.
+pub(super) fn leaders_write_directly(peers: &Peers) -> bool {
+    !peers.replication.isr_routes.has_operator()
 }
 
 /// Returns whether `acks=all` writes succeed without this replica.

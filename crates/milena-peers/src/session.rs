@@ -22,7 +22,7 @@ use tokio::{
     sync::{Notify, watch},
     time::{Instant, sleep},
 };
-use tracing::info;
+use tracing::{info, warn};
 
 use super::{
     Peers, frame,
@@ -53,7 +53,6 @@ const MAX_KEPT_BUFFER_BYTES: usize = 64 * 1024;
 /// One replication session of a follower, which may have several.
 pub struct Session {
     follower: Member,
-    supports_references: bool,
     throttle: Arc<FollowerThrottle>,
     signal: Arc<Signal>,
     slots: Mutex<Slots>,
@@ -80,7 +79,7 @@ pub async fn serve(
     peers: Arc<Peers>,
     mut stop: watch::Receiver<bool>,
 ) -> io::Result<()> {
-    let (hello, supports_references) = Hello::decode_with_support(hello).map_err(invalid)?;
+    let hello = Hello::decode(hello).map_err(|error| refuse(&peers, follower, error))?;
     if hello.follower.broker != follower {
         let text = format!(
             "the peer authenticated as broker {follower}, but claims to be broker {}",
@@ -88,7 +87,7 @@ pub async fn serve(
         );
         return Err(io::Error::new(io::ErrorKind::PermissionDenied, text));
     }
-    frame::write(&connection, &[Welcome::new(peers.node.id).encode().freeze()]).await?;
+    frame::write(&connection, &[Welcome { leader: peers.node.id }.encode().freeze()]).await?;
     if hello.leader != peers.node.id {
         info!(
             follower = hello.follower.broker,
@@ -99,7 +98,6 @@ pub async fn serve(
     }
     let session = Arc::new(Session {
         follower: hello.follower,
-        supports_references,
         throttle: peers.replication.follower_throttle(follower),
         signal: Arc::new(Signal::default()),
         slots: Mutex::default(),
@@ -133,6 +131,14 @@ async fn stopped(stop: &mut watch::Receiver<bool>) {
     sleep(SHUTDOWN_GRACE).await;
 }
 
+/// Logs why the handshake of broker `peer` is refused, and returns the error that ends the session.
+pub(super) fn refuse(peers: &Peers, peer: i32, error: WireError) -> io::Error {
+    if peers.replication.refusals.is_due_for(&peer.to_string()) {
+        warn!(me = peers.node.id, peer, %error, "refusing to replicate with a broker");
+    }
+    invalid(error)
+}
+
 pub(super) fn invalid(error: WireError) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, error)
 }
@@ -149,14 +155,12 @@ impl Session {
             let frame = frames.next(connection).await?;
             let length = frame.len();
             peers.replication.health.lock().on_follower_frame(self.follower.broker);
-            if let Some(sources) = wire::decode_copy_sources(&frame) {
+            if let Some(sources) = wire::decode_heartbeat(&frame) {
                 self.throttle.set_sources(sources);
             }
             let mut replaced = 0;
-            for (number, request, committed) in
-                wire::decode_with_committed(frame, self.follower).map_err(invalid)?
-            {
-                replaced += usize::from(self.apply_request(peers, number, request, committed)?);
+            for (number, request) in wire::decode_requests(frame, self.follower).map_err(invalid)? {
+                replaced += usize::from(self.apply_request(peers, number, request)?);
             }
             if replaced > 0 {
                 let follower = self.follower.broker;
@@ -171,18 +175,12 @@ impl Session {
 
     /// Applies a follower's request for the partition with this `number` in the session. Returns true if the
     /// request reported a newer leader and this broker stepped down.
-    fn apply_request(
-        &self,
-        peers: &Peers,
-        number: u32,
-        request: PartitionRequest,
-        committed: i64,
-    ) -> io::Result<bool> {
+    fn apply_request(&self, peers: &Peers, number: u32, request: PartitionRequest) -> io::Result<bool> {
         let mut slots = self.slots.lock();
         let slots = &mut *slots;
-        let (topic, index, fetch, log_start) = match request {
-            PartitionRequest::Fetch { topic, partition, fetch, log_start } => {
-                (topic, partition, fetch, log_start)
+        let (topic, index, fetch, log_start, committed) = match request {
+            PartitionRequest::Fetch { topic, partition, fetch, log_start, committed } => {
+                (topic, partition, fetch, log_start, committed)
             }
             PartitionRequest::CannotAppend => {
                 slots.by_number.get(&number).into_iter().for_each(|slot| slot.record_append_failure(peers));
@@ -310,7 +308,7 @@ impl Session {
         let budget = memory::budgets().replication_frame_bytes(view.image.brokers.len());
         let frame_bytes = config.replica_response_bytes.min(budget);
         let crossing = peers.node.crossing_to(&view.image, self.follower.broker);
-        let prefers_references = self.supports_references && crossing.is_yes();
+        let prefers_references = crossing.is_yes();
         let mut slots = self.slots.lock();
         let Slots { by_number, read_ahead, .. } = &mut *slots;
         let (mut all, mut len) = (Vec::new(), 0);
@@ -411,8 +409,13 @@ mod tests {
                 offset,
                 last_epoch: if offset > 1 { 6 } else { 2 },
             };
-            let request =
-                PartitionRequest::Fetch { topic: self.partition.topic_id, partition: 0, fetch, log_start: 0 };
+            let request = PartitionRequest::Fetch {
+                topic: self.partition.topic_id,
+                partition: 0,
+                fetch,
+                log_start: 0,
+                committed: 0,
+            };
             let mut requests = wire::RequestFrame::default();
             requests.push(0, &request);
             frame::write(&self.connection, &[requests.take_frame().freeze()]).await.unwrap();

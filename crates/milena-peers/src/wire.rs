@@ -2,21 +2,20 @@
 //! session starts like a Kafka request, with an API key that Kafka does not use.
 //!
 //! ```text
-//! hello       key i16, version i16, follower i32, its generation u32 u32, expected leader i32, level i16 (0 if absent)
-//! welcome     version i16, leader i32, level i16 (0 if absent): the request kinds supported beyond the first three
-//! requests    count u32 (0 is a heartbeat), of: slot u32, kind u8 (1 fetch, 2 leave, 3 cannot append the records;
-//!             level 1 adds 4 leave for another leader; level 2 adds 5 copying the whole log;
-//!             level 3 adds 6 cannot read the references; level 4 adds 7 fetch with committed offset)
-//!             fetch: topic id 16 bytes, partition i32, leader epoch i32, offset i64, last epoch i32, log start i64
-//!             fetch with committed offset: as fetch, then the end of the committed records i64
-//!             leave for another leader: new leader i32, leader epoch i32
-//! heartbeat   0 u32, number of leaders from which the follower is catching up u32 (0 if absent)
+//! hello       key i16, version i16, follower i32, its generation u32 u32, expected leader i32, level i16
+//! welcome     version i16, leader i32, level i16
+//! requests    count u32, of: slot u32, kind u8
+//!             2 leave; 3 cannot append the records; 5 copying the whole log; 6 cannot read the references
+//!             4 leave for another leader: new leader i32, leader epoch i32
+//!             7 fetch: topic id 16 bytes, partition i32, leader epoch i32, offset i64, last epoch i32, log start i64,
+//!               end of the committed records i64
+//! heartbeat   0 u32, number of leaders from which the follower is catching up u32
 //! responses   count u32, of: slot u32, leader epoch i32, offset i64 (both from the fetch), kind u8
 //!             0 refused; 1 diverging: epoch i32, end offset i64; 2 starts later: log start i64
 //!             3 records: high watermark i64, log start i64, length u32, batches
 //! ```
 //!
-//! A follower with level 3 also accepts frames of [`references`](super::references).
+//! A follower also accepts frames of [`references`](super::references).
 
 use bytes::{Buf, BufMut, Bytes, BytesMut, TryGetError};
 use milena_crds::partition::{Generation, Member};
@@ -32,26 +31,17 @@ const KEY: i16 = 0x4d49;
 const VERSION: i16 = 1;
 /// Highest protocol level that this broker supports. Each level adds a request kind.
 const LEVEL: i16 = 4;
-/// First protocol level (see `LEVEL`) with the request by which a follower tells its former leader who leads
-/// the partition now.
-const SUCCESSOR_LEVEL: i16 = 1;
-/// First protocol level (see `LEVEL`) with the request by which a follower reports that it is copying the
-/// whole log.
-const FULL_COPY_LEVEL: i16 = 2;
-/// First protocol level (see `LEVEL`) with references to batches in the bucket.
-const REFERENCE_LEVEL: i16 = 3;
-/// First protocol level (see `LEVEL`) in which a fetch says where the follower's committed records end.
-const COMMITTED_LEVEL: i16 = 4;
+/// Lowest protocol level that a peer must support.
+const MIN_LEVEL: i16 = 4;
 /// Maximum number of partitions per session.
 pub const MAX_SLOTS: usize = 1_000_000;
 
-const FETCH: u8 = 1;
 const LEAVE: u8 = 2;
 const CANNOT_APPEND: u8 = 3;
 const REPLACED: u8 = 4;
 const FULL_COPY: u8 = 5;
 const UNREADABLE: u8 = 6;
-const FETCH_WITH_COMMITTED: u8 = 7;
+const FETCH: u8 = 7;
 
 const REFUSED: u8 = 0;
 const DIVERGING: u8 = 1;
@@ -69,6 +59,11 @@ pub enum WireError {
     /// A field has an invalid value.
     #[error("invalid value {0} in a replication frame")]
     InvalidValue(i64),
+    /// The peer's protocol level is too low.
+    #[error(
+        "the peer has replication protocol level {0}, but level {MIN_LEVEL} is required; upgrade that broker"
+    )]
+    TooOld(i16),
 }
 
 impl From<TryGetError> for WireError {
@@ -80,6 +75,14 @@ impl From<TryGetError> for WireError {
 /// Returns whether a frame opens a replication session.
 pub fn is_exchange(frame: &[u8]) -> bool {
     frame.starts_with(&KEY.to_be_bytes())
+}
+
+/// Checks the protocol level at the end of a handshake frame. A frame without one has level 0.
+fn check_level(mut rest: Bytes) -> Result<(), WireError> {
+    match rest.try_get_i16().unwrap_or(0) {
+        MIN_LEVEL.. => Ok(()),
+        level => Err(WireError::TooOld(level)),
+    }
 }
 
 /// The first frame of a follower.
@@ -107,12 +110,7 @@ impl Hello {
     }
 
     /// Decodes a frame without its length prefix.
-    pub fn decode(frame: Bytes) -> Result<Hello, WireError> {
-        Hello::decode_with_support(frame).map(|(hello, _)| hello)
-    }
-
-    /// Decodes a frame, and also returns whether the follower supports references.
-    pub(super) fn decode_with_support(mut frame: Bytes) -> Result<(Hello, bool), WireError> {
+    pub fn decode(mut frame: Bytes) -> Result<Hello, WireError> {
         for expected in [KEY, VERSION] {
             let got = frame.try_get_i16()?;
             if got != expected {
@@ -122,7 +120,7 @@ impl Hello {
         let broker = frame.try_get_i32()?;
         let generation = Generation { disk: frame.try_get_u32()?, unclean_starts: frame.try_get_u32()? };
         let hello = Hello { follower: Member { broker, generation }, leader: frame.try_get_i32()? };
-        Ok((hello, frame.try_get_i16().unwrap_or(0) >= REFERENCE_LEVEL))
+        check_level(frame).map(|()| hello)
     }
 }
 
@@ -131,43 +129,25 @@ impl Hello {
 pub struct Welcome {
     /// The responding broker.
     pub leader: i32,
-    level: i16,
 }
 
 impl Welcome {
-    /// Creates a response with this broker's protocol level.
-    pub fn new(leader: i32) -> Welcome {
-        Welcome { leader, level: LEVEL }
-    }
-
-    /// Returns whether the leader supports [`PartitionRequest::Replaced`].
-    pub fn supports_successors(&self) -> bool {
-        self.level >= SUCCESSOR_LEVEL
-    }
-
-    /// Returns whether the leader supports [`PartitionRequest::FullCopy`].
-    pub fn supports_full_copies(&self) -> bool {
-        self.level >= FULL_COPY_LEVEL
-    }
-
-    /// Returns whether the leader accepts a committed offset in a fetch.
-    pub(super) fn supports_committed(&self) -> bool {
-        self.level >= COMMITTED_LEVEL
-    }
-
     /// Encodes the message without its length prefix.
     pub fn encode(&self) -> BytesMut {
         let mut frame = BytesMut::new();
         frame.put_i16(VERSION);
         frame.put_i32(self.leader);
-        frame.put_i16(self.level);
+        frame.put_i16(LEVEL);
         frame
     }
 
     /// Decodes a frame without its length prefix.
     pub fn decode(mut frame: Bytes) -> Result<Welcome, WireError> {
         match frame.try_get_i16()? {
-            VERSION => Ok(Welcome { leader: frame.try_get_i32()?, level: frame.try_get_i16().unwrap_or(0) }),
+            VERSION => {
+                let leader = frame.try_get_i32()?;
+                check_level(frame).map(|()| Welcome { leader })
+            }
             other => Err(WireError::InvalidValue(other.into())),
         }
     }
@@ -186,6 +166,8 @@ pub enum PartitionRequest {
         fetch: FollowerFetch,
         /// The follower's log start offset.
         log_start: i64,
+        /// The end of the follower's committed records.
+        committed: i64,
     },
     /// Stop sending this partition.
     Leave,
@@ -218,13 +200,8 @@ impl RequestFrame {
         self.count
     }
 
-    /// Adds the request for the partition in `slot`. A fetch needs [`RequestFrame::push_with_committed`].
+    /// Adds the request for the partition in `slot`.
     pub fn push(&mut self, slot: u32, request: &PartitionRequest) {
-        self.push_with_committed(slot, request, None);
-    }
-
-    /// Like [`RequestFrame::push`], and adds the end of the follower's committed records to a fetch.
-    pub fn push_with_committed(&mut self, slot: u32, request: &PartitionRequest, committed: Option<i64>) {
         if self.count == 0 {
             self.bytes.put_u32(0);
         }
@@ -240,17 +217,15 @@ impl RequestFrame {
                 self.bytes.put_i32(*leader);
                 self.bytes.put_i32(*epoch);
             }
-            PartitionRequest::Fetch { topic, partition, fetch, log_start } => {
-                self.bytes.put_u8(if committed.is_some() { FETCH_WITH_COMMITTED } else { FETCH });
+            PartitionRequest::Fetch { topic, partition, fetch, log_start, committed } => {
+                self.bytes.put_u8(FETCH);
                 self.bytes.put_slice(topic.as_bytes());
                 self.bytes.put_i32(*partition);
                 self.bytes.put_i32(fetch.leader_epoch);
                 self.bytes.put_i64(fetch.offset);
                 self.bytes.put_i32(fetch.last_epoch);
                 self.bytes.put_i64(*log_start);
-                if let Some(committed) = committed {
-                    self.bytes.put_i64(committed);
-                }
+                self.bytes.put_i64(*committed);
             }
         }
     }
@@ -266,35 +241,24 @@ impl RequestFrame {
     }
 }
 
-/// Encodes a follower's heartbeat, which is a frame without requests.
-pub fn encode_heartbeat() -> BytesMut {
-    BytesMut::from(&0u32.to_be_bytes()[..])
-}
-
-/// Encodes a heartbeat with the number of leaders from which the follower is catching up. Leaders up to 0.2.1
-/// ignore the number.
-pub(super) fn encode_copy_sources(sources: u32) -> Bytes {
-    let mut frame = encode_heartbeat();
-    frame.put_u32(sources);
-    frame.freeze()
+/// Encodes a follower's heartbeat: a frame without requests, but with the number of leaders from which the follower
+/// is catching up.
+pub(super) fn encode_heartbeat(sources: u32) -> Bytes {
+    [0, sources].map(u32::to_be_bytes).concat().into()
 }
 
 /// Returns the number of sources in a follower's heartbeat, or `None` for any other frame.
-pub(super) fn decode_copy_sources(mut frame: &[u8]) -> Option<u32> {
-    (frame.try_get_u32().ok()? == 0).then(|| frame.try_get_u32().unwrap_or(0))
+pub(super) fn decode_heartbeat(mut frame: &[u8]) -> Option<u32> {
+    (frame.try_get_u32().ok()? == 0).then(|| frame.try_get_u32().ok())?
 }
 
-/// Decodes the partition requests of the follower `replica`, each with its committed offset or 0.
-pub fn decode_with_committed(
-    mut frame: Bytes,
-    replica: Member,
-) -> Result<Vec<(u32, PartitionRequest, i64)>, WireError> {
+/// Decodes the partition requests of the follower `replica`, each with its slot.
+pub fn decode_requests(mut frame: Bytes, replica: Member) -> Result<Vec<(u32, PartitionRequest)>, WireError> {
     let count = frame.try_get_u32()?;
     let mut requests = Vec::new();
     for _ in 0..count {
         let slot = frame.try_get_u32()?;
-        let kind = frame.try_get_u8()?;
-        let request = match kind {
+        let request = match frame.try_get_u8()? {
             LEAVE => PartitionRequest::Leave,
             CANNOT_APPEND => PartitionRequest::CannotAppend,
             FULL_COPY => PartitionRequest::FullCopy,
@@ -303,23 +267,23 @@ pub fn decode_with_committed(
                 leader: frame.try_get_i32()?,
                 epoch: frame.try_get_i32()?,
             }),
-            FETCH | FETCH_WITH_COMMITTED => {
+            FETCH => {
                 let topic = Uuid::from_u128(frame.try_get_u128()?);
                 let partition = frame.try_get_i32()?;
                 let leader_epoch = frame.try_get_i32()?;
                 let offset = frame.try_get_i64()?;
                 let last_epoch = frame.try_get_i32()?;
                 let log_start = frame.try_get_i64()?;
+                let committed = frame.try_get_i64()?;
                 if offset < 0 {
                     return Err(WireError::InvalidValue(offset));
                 }
                 let fetch = FollowerFetch { replica, leader_epoch, offset, last_epoch };
-                PartitionRequest::Fetch { topic, partition, fetch, log_start }
+                PartitionRequest::Fetch { topic, partition, fetch, log_start, committed }
             }
             other => return Err(WireError::InvalidValue(other.into())),
         };
-        let committed = if kind == FETCH_WITH_COMMITTED { frame.try_get_i64()? } else { 0 };
-        requests.push((slot, request, committed));
+        requests.push((slot, request));
     }
     Ok(requests)
 }
@@ -452,23 +416,28 @@ mod tests {
         let hello = Hello { follower: member(), leader: 7 };
         assert!(is_exchange(&hello.encode()));
         assert_eq!(Hello::decode(hello.encode().freeze()), Ok(hello));
-        assert_eq!(Welcome::decode(Welcome::new(7).encode().freeze()), Ok(Welcome::new(7)));
+        assert_eq!(Welcome::decode(Welcome { leader: 7 }.encode().freeze()), Ok(Welcome { leader: 7 }));
 
         let fetch = FollowerFetch { replica: member(), leader_epoch: 4, offset: 9, last_epoch: -1 };
         let requested = [
-            (1, PartitionRequest::Fetch { topic: Uuid::from_u128(5), partition: 6, fetch, log_start: 3 }),
+            (
+                1,
+                PartitionRequest::Fetch {
+                    topic: Uuid::from_u128(5),
+                    partition: 6,
+                    fetch,
+                    log_start: 3,
+                    committed: 8,
+                },
+            ),
             (2, PartitionRequest::Leave),
             (3, PartitionRequest::CannotAppend),
             (4, PartitionRequest::Replaced(Successor { leader: 8, epoch: 5 })),
         ];
         let mut requests = RequestFrame::default();
         requested.iter().for_each(|(slot, request)| requests.push(*slot, request));
-        assert_eq!(
-            decode_with_committed(requests.take_frame().freeze(), member()).unwrap(),
-            requested.map(|(slot, request)| (slot, request, 0))
-        );
+        assert_eq!(decode_requests(requests.take_frame().freeze(), member()).unwrap(), requested);
         assert!(requests.is_empty());
-        assert_eq!(decode_with_committed(encode_heartbeat().freeze(), member()).unwrap(), []);
 
         let responses = [
             (LeaderResponse::Refused(Refusal::NotLeader), ""),
@@ -491,31 +460,25 @@ mod tests {
         assert_eq!(decode_responses(encoded(&all)).unwrap(), all);
     }
 
-    /// During a rolling upgrade, a follower must work with a leader that has an older protocol level.
     #[test]
-    fn level_zero_leader_supports_no_additions() {
-        let welcome = Welcome::new(7).encode().freeze();
-        assert!(Welcome::new(7).supports_successors());
-        let older = Welcome::decode(welcome.slice(..6)).unwrap();
-        assert_eq!((older.leader, older.supports_successors()), (7, false));
+    fn peers_below_the_minimum_level_are_refused() {
+        let hello = Hello { follower: member(), leader: 7 }.encode();
+        let welcome = Welcome { leader: 7 }.encode();
+        let with_level =
+            |frame: &[u8], level: &[u8]| Bytes::from([&frame[..frame.len() - 2], level].concat());
+        for (level, expected) in [(&[][..], Some(0)), (&[0, 3], Some(3)), (&[0, 4], None), (&[0, 5], None)] {
+            let expected = expected.map(WireError::TooOld);
+            assert_eq!(Hello::decode(with_level(&hello, level)).err(), expected);
+            assert_eq!(Welcome::decode(with_level(&welcome, level)).err(), expected);
+        }
     }
 
     #[test]
-    fn heartbeats_with_and_without_sources_are_compatible() {
-        assert_eq!(decode_copy_sources(&encode_copy_sources(8)), Some(8));
-        assert_eq!(decode_copy_sources(&encode_heartbeat()), Some(0));
-        assert_eq!(decode_with_committed(encode_copy_sources(8), member()).unwrap(), []);
+    fn heartbeats_and_requests_are_told_apart() {
+        assert_eq!(decode_requests(encode_heartbeat(8), member()).unwrap(), []);
         let mut requests = RequestFrame::default();
         requests.push(8, &PartitionRequest::Leave);
-        assert_eq!(decode_copy_sources(&requests.take_frame()), None);
-    }
-
-    #[test]
-    fn follower_of_an_earlier_release_gets_no_references() {
-        let hello = Hello { follower: member(), leader: 7 };
-        let frame = hello.encode().freeze();
-        assert_eq!(Hello::decode_with_support(frame.slice(..20)), Ok((hello, false)));
-        assert_eq!(Hello::decode_with_support(frame), Ok((hello, true)));
+        assert_eq!(decode_heartbeat(&requests.take_frame()), None);
     }
 
     #[test]
@@ -533,6 +496,6 @@ mod tests {
         }
         let huge = Bytes::from_static(&[0xff; 4]);
         assert_eq!(decode_responses(huge.clone()), Err(WireError::Short));
-        assert_eq!(decode_with_committed(huge, member()), Err(WireError::Short));
+        assert_eq!(decode_requests(huge, member()), Err(WireError::Short));
     }
 }

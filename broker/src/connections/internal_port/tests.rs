@@ -8,7 +8,6 @@ use milena_control::cluster::BrokerInfo;
 use milena_crds::partition::Generation;
 use milena_peers::{
     probe::reach,
-    serve_first_release,
     wire::{Hello, PartitionRequest, RequestFrame},
 };
 use milena_protocol::client::records_from;
@@ -19,11 +18,10 @@ use milena_replicas::{
 };
 use milena_replication::{Source, Successor};
 use milena_standalone::Standalone;
-use milena_test_support::skip::skip_without_loopback_range;
 use tempfile::TempDir;
 use tokio::{
     io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _},
-    net::{TcpSocket, TcpStream},
+    net::TcpStream,
     time::timeout,
 };
 use tokio_rustls::client::TlsStream;
@@ -92,7 +90,7 @@ impl Fixture {
             last_epoch: 2,
         };
         let mut requests = RequestFrame::default();
-        requests.push(0, &PartitionRequest::Fetch { topic, partition: 0, fetch, log_start: 0 });
+        requests.push(0, &PartitionRequest::Fetch { topic, partition: 0, fetch, log_start: 0, committed: 0 });
         requests.push(0, &PartitionRequest::Replaced(Successor { leader: 1, epoch: epoch + 1 }));
         [frame(&hello.encode()), frame(&requests.take_frame())].concat()
     }
@@ -263,44 +261,4 @@ async fn brokers_encrypt_where_clients_do_unless_a_setting_says_otherwise() {
     let config = milena_config::BrokerConfig::new(milena_config::Values::new(config).unwrap());
     fixture.broker.node.set_config(Arc::new(config));
     assert!(!reach(&other.peers, 0).await.unwrap().is_encrypted());
-}
-
-/// Connects a follower to the client port from the given local address.
-async fn calls_from(
-    fixture: &Fixture,
-    address: [u8; 4],
-) -> (TcpStream, tokio::task::JoinHandle<io::Result<()>>) {
-    let listener = Listener::bind((LOOPBACK, 0).into(), "").await.unwrap();
-    let socket = TcpSocket::new_v4().unwrap();
-    socket.bind((address, 0).into()).unwrap();
-    let stream = socket.connect(listener.address()).await.unwrap();
-    let hello = Hello { follower: FOLLOWER.parse().unwrap(), leader: 0 }.encode().freeze();
-    let (served, stop) = (listener.accept().await.unwrap(), fixture.stop.subscribe());
-    (stream, tokio::spawn(serve_first_release(served, hello, fixture.broker.peers.clone(), stop)))
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn first_release_broker_is_trusted_by_address_until_upgraded() {
-    if skip_without_loopback_range() {
-        return;
-    }
-    let fixture = Fixture::new().await;
-    let refused = |ended: io::Result<()>| ended.unwrap_err().kind() == io::ErrorKind::PermissionDenied;
-    let (stream, ended) = calls_from(&fixture, LOOPBACK).await;
-    assert!(refused(ended.await.unwrap()), "no rolling upgrade is in progress");
-    assert!(hear(stream, &[]).await.is_empty());
-
-    fixture.register(1, BrokerInfo { pod_ip: Some("127.0.0.1".into()), ..info(None) });
-    let (stream, ended) = calls_from(&fixture, [127, 0, 0, 2]).await;
-    assert!(refused(ended.await.unwrap()), "unknown address");
-    assert!(hear(stream, &[]).await.is_empty());
-    let (mut stream, ended) = calls_from(&fixture, LOOPBACK).await;
-    assert!(!read_frame(&mut stream, 64).await.unwrap().is_empty(), "it is welcome");
-    until("it follows", || fixture.broker.peers.replication.has_session(1));
-
-    // Broker 1 is upgraded.
-    fixture.register(1, info(Some((1, fixture.keys[1].public()))));
-    ended.await.unwrap().unwrap();
-    let (_stream, ended) = calls_from(&fixture, LOOPBACK).await;
-    assert!(refused(ended.await.unwrap()), "the rolling upgrade is over");
 }

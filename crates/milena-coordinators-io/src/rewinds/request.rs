@@ -31,7 +31,7 @@ pub(super) struct RecoveredLog {
     pub partition: i32,
     pub leader_epoch: i32,
     pub kept: Range<i64>,
-    /// Release 0.2.2 does not send this field.
+    /// `None` in a `pending-rewinds` file that was written before this field existed.
     pub origin: Option<Origin>,
 }
 
@@ -78,17 +78,13 @@ pub(super) async fn send(
     if leader == coordinators.node.id {
         return Some(apply(coordinators, ids, logs).await);
     }
-    // An earlier release ignores the tag. The filter keeps its response small.
+    // If the tag is ignored, the filter keeps the response small.
     let request = ListGroupsRequest::default()
         .with_states_filter(vec!["Dead".into()])
-        .with_unknown_tagged_field(REWIND_TAG, serde_json::to_vec(&(&ids, logs)).ok()?.into());
+        .with_unknown_tagged_field(REWIND_TAG, serde_json::to_vec(&(ids, logs)).ok()?.into());
     let response =
         coordinators.peers.ask(leader, LIST_GROUPS_VERSION, &request, RESPONSE_TIMEOUT).await.ok()?;
-    match response.unknown_tagged_fields.get(&REWIND_TAG) {
-        Some(applied) => serde_json::from_slice(applied).ok(),
-        // Do not wait for that broker's upgrade, because its groups will have read the new records by then.
-        None => (response.error_code == 0).then_some(ids),
-    }
+    serde_json::from_slice(response.unknown_tagged_fields.get(&REWIND_TAG)?).ok()
 }
 
 /// Handles another broker's value of [`REWIND_TAG`]. Returns `None` if it is malformed.

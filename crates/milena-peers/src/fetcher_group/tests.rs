@@ -1,7 +1,7 @@
 use std::path::Path;
 
 use futures::poll;
-use milena_cluster_protocol::KeyPair;
+use milena_cluster_protocol::{Endpoint, KeyPair};
 use milena_config::{BrokerConfig, TopicConfig, Values};
 use milena_control::cluster::BrokerInfo;
 use milena_crds::partition::{Generation, PartitionState};
@@ -18,7 +18,7 @@ use tokio::sync::watch;
 use uuid::Uuid;
 
 use super::*;
-use crate::{Identity, frame::Frames, session};
+use crate::{Identity, frame::Frames, identity, session};
 
 const FOLLOWER: &str = "1.00000002-0";
 const TOPIC: Uuid = Uuid::from_u128(1);
@@ -68,34 +68,38 @@ fn replicas(folder: &Path, member: &str) -> Vec<Arc<Partition>> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 8)]
 async fn partitions_replicate_over_several_sessions() {
     let folders = [(); 2].map(|()| tempfile::tempdir().unwrap());
-    let (leader, led) = (
-        crate::testing::peers(cluster(folders[0].path()), folders[0].path()),
-        replicas(folders[0].path(), ME),
-    );
+    let (cluster, listener) =
+        (cluster(folders[0].path()), Listener::bind(([127, 0, 0, 1], 0).into(), "").await.unwrap());
+    let [leader, follower] = [(0, &folders[0]), (1, &folders[1])].map(|(id, folder)| {
+        let key = KeyPair::generate().unwrap();
+        let internal = Some(Endpoint { port: listener.address().port(), key: key.public() });
+        let info = BrokerInfo { internal, ..testing::broker_info(true) };
+        cluster.register(id, info, Generation { disk: 1, unclean_starts: 0 }, false);
+        let (config, dirs) = (BrokerConfig::new(Values::default()), testing::log_dirs(id, folder.path()));
+        let metrics = Metrics::new(std::iter::empty());
+        let node = Node::new(id, Advertised::AsRegistered, Arc::new(config), cluster.clone(), dirs, metrics);
+        Arc::new(Peers::new(Arc::new(node), Identity::new(&key).unwrap()))
+    });
+    cluster.decide().unwrap();
+    let led = replicas(folders[0].path(), ME);
     let open = led.iter().map(|replica| (replica.index, replica.clone())).collect();
     let mut hosted = Hosted::default();
     hosted.put(TOPIC, Arc::new(HostedTopic { open, ..HostedTopic::default() }));
     leader.set_view(View { hosted, ..View::default() });
 
-    let listener = Listener::bind(([127, 0, 0, 1], 0).into(), "").await.unwrap();
-    let cluster = cluster(folders[1].path());
-    let info = BrokerInfo { port: listener.address().port(), ..testing::broker_info(true) };
-    cluster.register(0, info, Generation { disk: 1, unclean_starts: 0 }, false);
-    cluster.decide().unwrap();
     let (_stop, stopped) = watch::channel(false);
     let serving = leader.clone();
     tokio::spawn(async move {
         while let Ok(connection) = listener.accept().await {
+            let Ok(identity::Proven { connection, .. }) = identity::receive(connection, &serving).await
+            else {
+                continue;
+            };
             let Ok(hello) = Frames::new(1024).next(&connection).await else { continue };
             tokio::spawn(session::serve(connection, hello, 1, serving.clone(), stopped.clone()));
         }
     });
 
-    let (config, dirs) = (BrokerConfig::new(Values::default()), testing::log_dirs(1, folders[1].path()));
-    let metrics = Metrics::new(std::iter::empty());
-    let node = Node::new(1, Advertised::AsRegistered, Arc::new(config), cluster, dirs, metrics);
-    let identity = Identity::new(&KeyPair::generate().unwrap()).unwrap();
-    let follower = Arc::new(Peers::new(Arc::new(node), identity));
     let followed = replicas(folders[1].path(), FOLLOWER);
     followed.iter().for_each(|replica| follower.assign(replica));
 

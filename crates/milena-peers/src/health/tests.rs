@@ -137,18 +137,8 @@ fn broker_counts_as_dead_for_its_offline_partitions() {
 fn exited_broker_is_dead_at_once_until_it_reconnects() {
     let now = Instant::now();
     let mut health = health(&[0, 1, 2], now);
-    assert!(health.on_no_process(1, now) && !health.on_no_process(1, now + Duration::from_secs(1)));
-    assert_eq!((health.last_death, health.dead_brokers()), (Some(now), [1].into()));
+    assert!(health.on_no_process(1) && !health.on_no_process(1));
     assert_eq!((health.peer_health(1, &key(0)), health.requires_isr_removals()), (PeerHealth::Dead, true));
     assert!(health.on_follower_connected(1));
     assert_eq!((health.peer_health(1, &key(0)), health.requires_isr_removals()), (PeerHealth::Well, false));
-}
-
-#[test]
-fn only_a_lease_that_was_seen_valid_expires_as_a_death() {
-    let now = Instant::now();
-    let mut health = health(&[0, 1], now);
-    assert_eq!((health.last_death, health.dead_brokers()), (None, [2].into()));
-    health.on_image(&image(&[0]), now + ROUND);
-    assert_eq!((health.last_death, health.dead_brokers()), (Some(now + ROUND), [1, 2].into()));
 }

@@ -199,9 +199,9 @@ async fn sweep_deletes_only_transport_objects_that_it_listed_before() {
 }
 
 #[test]
-fn transport_is_off_until_every_broker_supports_it() {
+fn transport_is_off_until_every_broker_has_a_bucket() {
     let transport = TransportState::new(Budgets::default());
-    for (levels, alive, is_supported) in [([3, 1], true, false), ([3, 1], false, false), ([3, 3], true, true)]
+    for (levels, alive, is_supported) in [([5, 0], true, false), ([5, 0], false, false), ([5, 5], true, true)]
     {
         let mut image = ClusterImage::default();
         for (id, level) in (0..).zip(levels) {

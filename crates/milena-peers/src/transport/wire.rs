@@ -17,7 +17,7 @@
 //! ```
 //!
 //! An object in the bucket consists of one section per leader. Each batch of a Produce body has a tagged field with
-//! the leader epoch (i32) that its sender knew. Older releases omit and ignore it.
+//! the leader epoch (i32) that its sender knew.
 
 use std::{io, ops::Range};
 
@@ -268,7 +268,7 @@ pub fn decode_section(section: Bytes) -> Result<Vec<(RequestHead, Bytes)>, WireE
     })
 }
 
-/// Returns the leader epoch of each batch in a request's body, or `None` if the sender does not report them.
+/// Returns the leader epoch of each batch in a request's body, or `None` if the body is malformed.
 pub fn leader_epochs(mut body: Bytes) -> Option<Vec<i32>> {
     // The decoder trusts array lengths, so check them first.
     milena_protocol::ProduceRequest::read(PRODUCE_VERSION, body.clone()).ok()?;

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use milena_archive_io::Archiver;
 use milena_config::BrokerConfig;
 use milena_control::ControlPlane;
 use milena_coordinators_io::{
@@ -36,6 +37,8 @@ pub struct Broker {
     pub peers: Arc<Peers>,
     /// The group and transaction coordinators hosted by this broker.
     pub coordinators: Arc<Coordinators>,
+    /// Tiered storage, restore points and restores.
+    pub archiver: Arc<Archiver>,
     /// Share partitions led by this broker.
     pub queues: Arc<Queues>,
     /// Client authentication.
@@ -78,11 +81,13 @@ impl Broker {
             Arc::new(SessionCache::new(limits, node.metrics.fetch_session_evictions.clone()));
         let peers = Arc::new(Peers::new(node.clone(), identity));
         let coordinators = Arc::new(Coordinators::new(peers.clone()));
+        let archiver = Arc::new(Archiver::new(peers.clone(), coordinators.clone()));
         Broker {
             mirrors: Arc::new(Mirrors::new(node.clone(), coordinators.clone())),
             queues: Arc::new(Queues::new(coordinators.clone(), queue_metrics)),
             coordinators,
-            schemas: Arc::new(Schemas::new(peers.clone(), schema_metrics)),
+            schemas: Arc::new(Schemas::new(archiver.clone(), schema_metrics)),
+            archiver,
             logins: Arc::new(Logins::new(node.clone())),
             moves: Arc::new(Moves::new(node.throttles.directories.clone())),
             fetch_sessions,
@@ -92,12 +97,6 @@ impl Broker {
             peers,
             node,
         }
-    }
-
-    /// Returns the broker's components that are needed to create restore points and to restore from them.
-    pub fn archive_services(&self) -> milena_archive_io::Services {
-        let (node, peers, coordinators) = (self.node.clone(), self.peers.clone(), self.coordinators.clone());
-        milena_archive_io::Services { node, peers, coordinators }
     }
 
     /// Returns all metrics in the Prometheus text format.
@@ -132,6 +131,6 @@ impl Broker {
         metrics.update_damage(&view.hosted);
         self.scrub_metrics.refresh(&view.hosted);
         self.health.refresh(&self.peers);
-        milena_archive_io::metrics_text(&self.node) + &metrics.text().unwrap_or_default()
+        milena_archive_io::metrics_text(&self.archiver) + &metrics.text().unwrap_or_default()
     }
 }

@@ -15,10 +15,7 @@ mod soft_deleted;
 mod timestamps;
 
 pub use manager::Manager;
-pub use milena_node::{
-    node::generation,
-    retention::{cleaner_limits, retain},
-};
+pub use milena_node::{node::generation, retention::cleaner_limits};
 pub use moves::{Move, Moves};
 pub use orphans::unserved;
 pub use soft_deleted::sizes as sizes_of_deleted;

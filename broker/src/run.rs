@@ -120,7 +120,12 @@ impl Running {
     ) -> Running {
         let stop = watch::Sender::new(false);
         tokio::spawn(started.apply_changes(broker.node.clone(), stop.subscribe()));
-        let manager = Manager::new(broker.peers.clone(), broker.coordinators.clone(), broker.moves.clone());
+        let manager = Manager::new(
+            broker.peers.clone(),
+            broker.coordinators.clone(),
+            broker.archiver.clone(),
+            broker.moves.clone(),
+        );
         let manager = tokio::spawn(manager.run(stop.subscribe()));
         broker.node.wait_until_ready().await;
         broker.peers.start(stop.subscribe());
@@ -137,8 +142,8 @@ impl Running {
         let members =
             internal.map(|listener| serve_internal_port(listener, broker.clone(), stop.subscribe()));
         let clients = serve_clients(listeners, broker.clone(), stop.subscribe());
-        milena_archive_io::start(broker.archive_services(), stop.subscribe());
-        let restored = milena_archive_io::until_restored(broker.node.clone(), stop.subscribe());
+        milena_archive_io::start(broker.archiver.clone(), stop.subscribe());
+        let restored = milena_archive_io::until_restored(broker.archiver.clone(), stop.subscribe());
         let server = tokio::spawn(async {
             let clients = async {
                 restored.await;

@@ -12,6 +12,7 @@ use std::{
     time::Duration,
 };
 
+use milena_archive_io::Archiver;
 use milena_cluster_protocol::schemas::{Request as SchemaRequest, Response as SchemaResponse};
 use milena_node::{
     auth::Requester,
@@ -92,6 +93,7 @@ impl SchemaMetrics {
 pub struct Schemas {
     node: Arc<Node>,
     peers: Arc<Peers>,
+    archiver: Arc<Archiver>,
     reader: Mutex<Reader>,
     /// Number of reads of `_schemas` that have started. A request uses it to recognize a read that started
     /// after the request did, and to reuse that read's result.
@@ -103,9 +105,17 @@ pub struct Schemas {
 
 impl Schemas {
     /// Creates a schema registry that has not read `_schemas` yet.
-    pub fn new(peers: Arc<Peers>, metrics: SchemaMetrics) -> Schemas {
+    pub fn new(archiver: Arc<Archiver>, metrics: SchemaMetrics) -> Schemas {
         let (reader, reads_started, writing) = Default::default();
-        Schemas { node: peers.node.clone(), peers, reader, reads_started, writing, metrics }
+        Schemas {
+            node: archiver.node.clone(),
+            peers: archiver.peers.clone(),
+            archiver,
+            reader,
+            reads_started,
+            writing,
+            metrics,
+        }
     }
 
     /// Handles a trusted registry request, without checking ACLs. Such requests come from the operator, or

@@ -52,7 +52,7 @@ impl Scrubber {
     /// Runs `job` after the delay that it returns, and earlier if there may be new work.
     async fn repeat(self: &Arc<Self>, job: fn(&Scrubber) -> Duration, wake: &Notify) {
         let (views, mut stop) = (self.peers.node.view_changes(), self.stop.clone());
-        let changes = || (verification_requests(), compare::requests(), *views.borrow());
+        let changes = || (verification_requests(), compare::requests(&self.peers.node), *views.borrow());
         let (mut seen, mut due) = (changes(), Instant::now());
         loop {
             tokio::select! {

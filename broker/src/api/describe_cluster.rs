@@ -10,6 +10,7 @@ use kafka_protocol::{
     protocol::StrBytes,
 };
 use milena_admin::{CONDITIONS_TAG, ELECTIONS_TAG, HOLDS_TAG};
+use milena_archive_io::Archiver;
 use milena_auth::acl::AclOperation;
 use milena_coordinators_io::Coordinators;
 use milena_peers::Peers;
@@ -25,6 +26,7 @@ const BROKERS: i8 = 1;
 /// Handles DescribeCluster.
 pub async fn handle(
     call: &Call,
+    archiver: &Archiver,
     coordinators: &Coordinators,
     peers: &Peers,
     request: DescribeClusterRequest,
@@ -65,7 +67,7 @@ pub async fn handle(
             conditions.push(BrokerCondition { broker, kind, reason, message });
         }
         if call.is_allowed_on_cluster(AclOperation::Describe).await {
-            conditions.extend(call.node.object_storage.get().and_then(|storage| storage.condition()));
+            conditions.extend(archiver.storage().and_then(|storage| storage.condition()));
             conditions.extend(coordinators.missing_mirror_condition());
         } else {
             // Every client may learn that writes are blocked, but the messages name topics.
@@ -83,7 +85,7 @@ pub async fn handle(
     if request.unknown_tagged_fields.contains_key(&ELECTIONS_TAG)
         && call.is_allowed_on_cluster(AclOperation::Describe).await
     {
-        let elections = Box::pin(health::elections(&peers.node)).await;
+        let elections = Box::pin(health::elections(archiver)).await;
         response.unknown_tagged_fields.insert(ELECTIONS_TAG, to_json(&elections));
     }
     response

@@ -242,7 +242,7 @@ pub fn topic_settings(
     let layers = broker.layers.sorted();
     let min_in_sync = MinInSync::resolve(broker, own);
     let min_in_sync = partitions.iter().flatten().map(|state| min_in_sync.of(state)).min();
-    let has_bucket = node.object_storage.get().is_some();
+    let has_bucket = node.has_bucket();
     let is_relevant =
         |name: &str| own.contains_key(name) || (has_bucket && name == "milena.replication.transport");
     TOPIC_SETTINGS

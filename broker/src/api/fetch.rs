@@ -71,7 +71,7 @@ async fn respond_by_deadline(
     let began = Instant::now();
     let deadline = began + request_wait(request.max_wait_ms);
     let bucket_deadline =
-        call.node.object_storage.get().map_or(began, |_| began + call.node.config().remote_fetch_wait);
+        call.node.bucket.get().map_or(began, |_| began + call.node.config().remote_fetch_wait);
     let mailbox = fetch.mailbox();
     let delays_empty_batch = params.empty_batches == EmptyBatches::AfterRecords;
     loop {

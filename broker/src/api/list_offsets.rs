@@ -26,7 +26,7 @@ use milena_protocol::{
 };
 use milena_replicas::{FoundOffset, Partition, PartitionError, Reach, View};
 
-use milena_archive_io::tiering::remote_failure;
+use milena_archive_io::{Archiver, tiering::remote_failure};
 use milena_mirror_io::{Mirrors, wait_for_source_end};
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -97,6 +97,7 @@ struct LookupParams {
 /// Handles ListOffsets.
 pub async fn handle(
     call: &Call,
+    archiver: &Archiver,
     mirrors: &Mirrors,
     peers: &Peers,
     request: ListOffsetsRequest,
@@ -129,7 +130,7 @@ pub async fn handle(
     };
     let named = request.topics.iter().map(|topic| topic.name.as_str());
     call.prefetch_permissions(AclOperation::Describe, AclResourceType::Topic, named).await;
-    let has_bucket = call.node.object_storage.get().is_some();
+    let has_bucket = call.node.has_bucket();
     let wants_remote_failures = request.unknown_tagged_fields.contains_key(&REMOTE_FAILURE_TAG);
     let mut topics = Vec::with_capacity(request.topics.len());
     let template = ListOffsetsRequest::default()
@@ -171,7 +172,7 @@ pub async fn handle(
         if let Some(topic) = found.filter(|_| may && wants_remote_failures) {
             for partition in &mut partitions {
                 let replica = view.hosted.partition(topic.id, partition.partition_index);
-                if let Some(failure) = replica.and_then(|replica| remote_failure(&call.node, replica)) {
+                if let Some(failure) = replica.and_then(|replica| remote_failure(archiver, replica)) {
                     partition.unknown_tagged_fields.insert(REMOTE_FAILURE_TAG, failure.into());
                 }
             }

@@ -143,7 +143,7 @@ apis! {
     (request, version)
 
     Fetch 0..=18 FetchRequest => fetch::handle(fetch_sessions, peers) as records, needs [Read Topic];
-    ListOffsets 0..=11 ListOffsetsRequest => list_offsets::handle(mirrors, peers), needs [Describe Topic];
+    ListOffsets 0..=11 ListOffsetsRequest => list_offsets::handle(archiver, mirrors, peers), needs [Describe Topic];
     Metadata 0..=13 MetadataRequest => metadata::handle(peers, mirrors),
         needs [Describe Topic, Create Cluster, Create Topic, Describe Cluster],
         too large {
@@ -310,7 +310,7 @@ apis! {
     DescribeQuorum 0..=2 DescribeQuorumRequest => describe_quorum::handle(),
         only for Describe else { code, error_message: None },
         too large { code, message };
-    DescribeCluster 0..=2 DescribeClusterRequest => describe_cluster::handle(coordinators, peers), needs [Describe Cluster];
+    DescribeCluster 0..=2 DescribeClusterRequest => describe_cluster::handle(archiver, coordinators, peers), needs [Describe Cluster];
     DescribeProducers 0..=0 DescribeProducersRequest => describe_producers::handle(), needs [Read Topic],
         too large {
             topics: for topic in request.topics => {

@@ -168,12 +168,12 @@ async fn serve_member(
             }
             Member::Broker(_) if restore_points::is_request(&frame) => {
                 let question = restore_points::Request::decode(&frame).map_err(invalid)?;
-                let reply = Box::pin(answer_restore_point(&broker.archive_services(), &question)).await;
+                let reply = Box::pin(answer_restore_point(&broker.archiver, &question)).await;
                 connection.write_all(&mut [io::IoSlice::new(&reply.encode())]).await?;
             }
             Member::Broker(_) if packs::is_request(&frame) => {
                 let request = packs::Request::decode(&frame).map_err(invalid)?;
-                let response = save_packed(&broker.node, request).await;
+                let response = save_packed(&broker.archiver, request).await;
                 connection.write_all(&mut [io::IoSlice::new(&response.encode())]).await?;
             }
             Member::Broker(_) => handle_broker_request(&connection, frame, &broker).await?,

@@ -28,7 +28,7 @@ impl Operations for BrokerOperations {
     }
 
     fn has_bucket(&self) -> bool {
-        self.0.object_storage.get().is_some()
+        self.0.has_bucket()
     }
 
     fn permissions(&self, principal: &str, groups: &[&str]) -> Result<Value, String> {
@@ -80,10 +80,9 @@ impl Operations for BrokerOperations {
 
     fn restore_points(&self, skip: usize, count: usize) -> BoxFuture<'_, Result<Value, String>> {
         Box::pin(async move {
-            let Some(storage) = self.0.object_storage.get() else {
+            let Some(bucket) = self.0.bucket.get() else {
                 return Ok(json!({ "found": 0, "points": [] }));
             };
-            let bucket = &storage.bucket;
             let times = list_restore_points(bucket)
                 .await
                 .map_err(|error| format!("{}: {error}", bucket.location()))?;

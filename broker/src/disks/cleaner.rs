@@ -16,7 +16,7 @@ use std::{
 use milena_config::BrokerConfig;
 use milena_node::{
     metrics::CleanerMetrics,
-    retention::{cleaner_limits, remove_after, retain},
+    retention::{FileRemover, cleaner_limits, retain},
 };
 use milena_replicas::{Hosted, Partition, clock};
 use milena_storage::{CleanStats, Cleanable, CleanerLimits, Pace, StorageError, Throttle, read_ahead_if};
@@ -37,6 +37,7 @@ pub struct Cleaner {
 
 /// State shared by the cleaner threads.
 struct Pool {
+    remover: FileRemover,
     /// Logs due for compaction, dirtiest last.
     queue: Mutex<Vec<Arc<Partition>>>,
     /// Logs that a thread is compacting.
@@ -62,16 +63,7 @@ fn repair_state(replica: &Partition) -> (u64, u64) {
 
 impl Default for Cleaner {
     fn default() -> Cleaner {
-        let pool = Pool {
-            queue: Mutex::default(),
-            in_progress: Mutex::default(),
-            threads: AtomicUsize::new(0),
-            stop: AtomicBool::new(false),
-            began: Instant::now(),
-            throttle: Mutex::new(Throttle::new(None)),
-            uncleanable: Mutex::default(),
-        };
-        Cleaner { since: Duration::ZERO, pool: Arc::new(pool) }
+        Cleaner::new(FileRemover::default())
     }
 }
 
@@ -82,6 +74,21 @@ impl Drop for Cleaner {
 }
 
 impl Cleaner {
+    /// Creates a cleaner whose replaced segments go to `remover`.
+    pub fn new(remover: FileRemover) -> Cleaner {
+        let pool = Pool {
+            remover,
+            queue: Mutex::default(),
+            in_progress: Mutex::default(),
+            threads: AtomicUsize::new(0),
+            stop: AtomicBool::new(false),
+            began: Instant::now(),
+            throttle: Mutex::new(Throttle::new(None)),
+            uncleanable: Mutex::default(),
+        };
+        Cleaner { since: Duration::ZERO, pool: Arc::new(pool) }
+    }
+
     /// Applies the configuration and starts threads if there is work. `passed` is the time since the last
     /// call.
     pub fn start_due(
@@ -155,7 +162,7 @@ impl Pool {
         let is_idle =
             |replica: &Partition| !self.in_progress.lock().contains(&(replica.topic_id, replica.index));
         for replica in logs.iter().filter(|replica| is_idle(replica) && !self.is_uncleanable(replica)) {
-            match cleanable(replica, now_ms) {
+            match cleanable(&self.remover, replica, now_ms) {
                 Ok(Some(found)) => {
                     dirtiest = dirtiest.max(found.dirty_millionths());
                     if found.is_due() {
@@ -220,12 +227,12 @@ impl Pool {
                     // The next run may need the space. Readers keep the files that they have opened.
                     garbage.remove()?;
                 } else if garbage.segments() > 0 {
-                    remove_after(garbage, delay);
+                    self.remover.remove_after(garbage, delay);
                 }
             }
             // Apply retention here, because the periodic retention check skips a log that is being compacted.
             // A log that is compacted continuously would otherwise never expire records.
-            retain(replica);
+            retain(&self.remover, replica);
             metrics.count(&stats);
             let CleanStats { bytes_read, bytes_written, map_percent, complete } = stats;
             info!(partition = %replica.name(), bytes_before = before, bytes_after = replica.size_in_bytes(), bytes_read, bytes_written, map_percent, complete, "log compacted");
@@ -279,10 +286,14 @@ impl Pace for Pool {
 
 /// Returns the log's cleanable range, after rolling the active segment if `max.compaction.lag.ms` requires
 /// it.
-fn cleanable(replica: &Arc<Partition>, now_ms: i64) -> Result<Option<Cleanable>, StorageError> {
+fn cleanable(
+    remover: &FileRemover,
+    replica: &Arc<Partition>,
+    now_ms: i64,
+) -> Result<Option<Cleanable>, StorageError> {
     if replica.reader().has_segment_below_start() {
         // Nothing repairs such a segment, so damage in it would stop compaction.
-        retain(replica);
+        retain(remover, replica);
     }
     let high_watermark = replica.high_watermark();
     let found = replica.with_log(|log| {

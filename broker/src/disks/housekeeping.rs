@@ -64,6 +64,7 @@ impl Housekeeping {
         Housekeeping {
             since_time_noted: PERSIST_TIME_INTERVAL,
             expired_until_ms: expiration_cutoff_ms(node),
+            cleaner: Cleaner::new(node.remover.clone()),
             ..Housekeeping::default()
         }
     }
@@ -99,7 +100,8 @@ impl Housekeeping {
         self.since_checkpoint = self.since_checkpoint.saturating_add(passed);
         let view = node.view();
         self.cleaner.start_due(&view.hosted, &config, &node.metrics.cleaner, passed);
-        let retain_all = |node: &Node| node.view().hosted.replicas().for_each(retain);
+        let retain_all =
+            |node: &Node| node.view().hosted.replicas().for_each(|replica| retain(&node.remover, replica));
         if self.since_retention >= config.retention_check && self.retention.start(with_node(node, retain_all))
         {
             self.since_retention = Duration::ZERO;

@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use milena_archive_io::tiering::attach_bucket;
+use milena_archive_io::{Archiver, tiering::attach_bucket};
 use milena_config::{BrokerConfig, TopicConfig};
 use milena_control::{
     BrokerReport,
@@ -16,7 +16,6 @@ use milena_control::{
 use milena_coordinators_io::{self, Coordinators};
 use milena_crds::partition::{Member, PartitionKey};
 use milena_node::node::{Node, generation};
-use milena_node::retention::remove_later;
 use milena_peers::Peers;
 use milena_records::deletion;
 use milena_replicas::{Hosted, HostedTopic, Partition, View};
@@ -52,6 +51,7 @@ pub struct Manager {
     node: Arc<Node>,
     peers: Arc<Peers>,
     coordinators: Arc<Coordinators>,
+    archiver: Arc<Archiver>,
     moves: Arc<Moves>,
     dirs: Arc<LogDirs>,
     me: Member,
@@ -83,7 +83,12 @@ impl Manager {
     /// Creates a manager. `peers` fetches records for the follower replicas. If `coordinators` cannot load a
     /// partition of an internal topic, the manager tells the control plane that this broker cannot serve that
     /// partition.
-    pub fn new(peers: Arc<Peers>, coordinators: Arc<Coordinators>, moves: Arc<Moves>) -> Manager {
+    pub fn new(
+        peers: Arc<Peers>,
+        coordinators: Arc<Coordinators>,
+        archiver: Arc<Archiver>,
+        moves: Arc<Moves>,
+    ) -> Manager {
         let node = peers.node.clone();
         let (dirs, images) = (node.dirs.clone(), node.control.image());
         let me = Member { broker: node.id, generation: generation(&dirs) };
@@ -100,6 +105,7 @@ impl Manager {
             node,
             peers,
             coordinators,
+            archiver,
             moves,
             dirs,
             me,
@@ -266,7 +272,9 @@ impl Manager {
         if self.orphans_scanned || view.image.from_memory {
             return;
         }
-        match block_in_place(|| orphans::scan(&self.dirs, self.me.broker, &view.image, &view.hosted)) {
+        match block_in_place(|| {
+            orphans::scan(&self.dirs, &self.node.remover, self.me.broker, &view.image, &view.hosted)
+        }) {
             Ok(found) => {
                 self.node.metrics.unknown_logs.set(i64::try_from(found.unknown).unwrap_or(i64::MAX));
                 self.closed_topics = Some(found.closed_topics);
@@ -291,7 +299,7 @@ impl Manager {
                 (Some(replica), Some(from)) if !Arc::ptr_eq(from, &to) => {
                     self.moves.resume(replica, from.clone(), to, copy);
                 }
-                _ => remove_later(Garbage::directory(copy.path)),
+                _ => self.node.remover.remove_later(Garbage::directory(copy.path)),
             }
         }
     }
@@ -333,7 +341,8 @@ impl Manager {
         let led_before = |key: &PartitionKey| self.node.control.last_led_epoch(key);
         let may_have_closed_logs =
             |id: Uuid| self.closed_topics.as_ref().is_none_or(|closed_topics| closed_topics.contains(&id));
-        let give_bucket = &|topic: &Topic, replica, is_new| attach_bucket(&self.node, topic, replica, is_new);
+        let give_bucket =
+            &|topic: &Topic, replica, is_new| attach_bucket(&self.archiver, topic, replica, is_new);
         let opener = Opener {
             me: self.me,
             led_before: &led_before,
@@ -398,7 +407,7 @@ impl Manager {
         match dir.delete_partition(&tp) {
             Ok(files) => {
                 info!(partition = %tp, topic_id = %replica.topic_id, "replica deleted");
-                remove_later(readers.and(files));
+                self.node.remover.remove_later(readers.and(files));
             }
             Err(error) => {
                 error!(partition = %tp, %error, "cannot delete the log; retrying at the next start")
@@ -449,7 +458,7 @@ impl Manager {
         if openings.is_empty() {
             return;
         }
-        let mut placement = Placement::new(&self.dirs, hosted);
+        let mut placement = Placement::new(&self.dirs, hosted, self.node.remover.clone());
         let is_starting = self.closed_topics.is_none();
         for opening in openings {
             let Some(state) = opening.topic.partition(opening.index) else { continue };

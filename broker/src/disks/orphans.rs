@@ -6,7 +6,7 @@
 use std::collections::HashSet;
 
 use milena_control::cluster::ClusterImage;
-use milena_node::retention::remove_later;
+use milena_node::retention::FileRemover;
 use milena_records::deletion;
 use milena_replicas::Hosted;
 use milena_storage::{Garbage, LogDir, LogDirs, PartitionDir, StorageError, TopicPartition};
@@ -33,12 +33,13 @@ pub struct OrphanScan {
 /// A directory cannot be read, or a log cannot be removed.
 pub fn scan(
     dirs: &LogDirs,
+    remover: &FileRemover,
     me: i32,
     image: &ClusterImage,
     hosted: &Hosted,
 ) -> Result<OrphanScan, StorageError> {
     let mut leftovers = OrphanScan::default();
-    dirs.in_service().try_for_each(|dir| scan_dir(dir, me, image, hosted, &mut leftovers))?;
+    dirs.in_service().try_for_each(|dir| scan_dir(dir, remover, me, image, hosted, &mut leftovers))?;
     Ok(leftovers)
 }
 
@@ -60,6 +61,7 @@ fn is_open(image: &ClusterImage, hosted: &Hosted) -> impl Fn(&TopicPartition) ->
 
 fn scan_dir(
     dir: &LogDir,
+    remover: &FileRemover,
     me: i32,
     image: &ClusterImage,
     hosted: &Hosted,
@@ -74,7 +76,7 @@ fn scan_dir(
             // topic with the same name.
             if is_deleted {
                 info!(partition = %topic_partition, topic_id = %id, path = %path.display(), "log of a deleted topic removed");
-                remove_later(Garbage::directory(path));
+                remover.remove_later(Garbage::directory(path));
                 leftovers.deleted += 1;
             } else {
                 leftovers.closed_topics.insert(id);
@@ -84,7 +86,7 @@ fn scan_dir(
         let state = image.topic_by_id(id).and_then(|topic| topic.partition(topic_partition.partition()));
         if let Some(state) = state.filter(|state| deletion::may_remove_replica(me, &state.replicas)) {
             info!(partition = %topic_partition, topic_id = %id, %state, "removing a replica that was reassigned while this broker was down");
-            remove_later(dir.delete_partition(&topic_partition)?);
+            remover.remove_later(dir.delete_partition(&topic_partition)?);
             leftovers.moved += 1;
             continue;
         }
@@ -97,7 +99,7 @@ fn scan_dir(
         }
         if is_deleted {
             info!(partition = %topic_partition, topic_id = %id, "removing the closed log of a deleted topic");
-            remove_later(dir.delete_partition(&topic_partition)?);
+            remover.remove_later(dir.delete_partition(&topic_partition)?);
             leftovers.deleted += 1;
         } else {
             warn!(
@@ -155,7 +157,7 @@ mod tests {
         }
         let closed_topics = [ids[0], ids[2]].into();
         assert_eq!(
-            scan(&dirs, 0, &image, &Hosted::default()).unwrap(),
+            scan(&dirs, &FileRemover::default(), 0, &image, &Hosted::default()).unwrap(),
             OrphanScan { deleted: 1, moved: 1, unknown: 1, closed_topics }
         );
         let left: Vec<_> = dir.partitions().unwrap().into_iter().filter_map(|dir| dir.topic_id).collect();
@@ -174,11 +176,11 @@ mod tests {
         let mut image = ClusterImage::default();
         image.known.insert(id);
         let kept = OrphanScan { closed_topics: [id].into(), ..OrphanScan::default() };
-        assert_eq!(scan(&dirs, 0, &image, &Hosted::default()).unwrap(), kept);
+        assert_eq!(scan(&dirs, &FileRemover::default(), 0, &image, &Hosted::default()).unwrap(), kept);
         image.known.remove(&id);
         image.deleted.insert(id);
         assert_eq!(
-            scan(&dirs, 0, &image, &Hosted::default()).unwrap(),
+            scan(&dirs, &FileRemover::default(), 0, &image, &Hosted::default()).unwrap(),
             OrphanScan { deleted: 1, ..OrphanScan::default() }
         );
     }

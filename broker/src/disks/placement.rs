@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use milena_crds::partition::PartitionState;
-use milena_node::retention::remove_later;
+use milena_node::retention::FileRemover;
 use milena_replicas::Hosted;
 use milena_storage::{LogDir, LogDirs, TopicPartition};
 use tracing::{error, info};
@@ -15,6 +15,7 @@ const SIZE_GRANULARITY: u64 = 64 << 20;
 pub struct Placement<'a> {
     dirs: &'a LogDirs,
     choices: Vec<Choice>,
+    remover: FileRemover,
 }
 
 struct Choice {
@@ -25,7 +26,7 @@ struct Choice {
 
 impl<'a> Placement<'a> {
     /// Measures the usage of each directory, unless there is only one.
-    pub fn new(dirs: &'a LogDirs, hosted: &Hosted) -> Placement<'a> {
+    pub fn new(dirs: &'a LogDirs, hosted: &Hosted, remover: FileRemover) -> Placement<'a> {
         let new = |dir: &Arc<LogDir>| Choice { dir: dir.clone(), bytes: 0, partitions: 0 };
         let mut choices: Vec<Choice> = dirs.in_service().map(new).collect();
         if choices.len() > 1 {
@@ -38,7 +39,7 @@ impl<'a> Placement<'a> {
                 }
             }
         }
-        Placement { dirs, choices }
+        Placement { dirs, choices, remover }
     }
 
     /// Returns the log directory that holds the partition's log. For a new log, returns the directory that a
@@ -65,7 +66,7 @@ impl<'a> Placement<'a> {
             [] => self.choose(preferred).ok_or_else(|| "no log directory is online".to_owned()),
             [one] => Ok((*one).clone()),
             several => {
-                if let Some(moved) = finish_move(several, tp) {
+                if let Some(moved) = finish_move(several, tp, &self.remover) {
                     return Ok(moved);
                 }
                 let paths: Vec<String> =
@@ -97,7 +98,7 @@ impl<'a> Placement<'a> {
 }
 
 /// Completes an interrupted move that left a partition in two directories, and returns the destination.
-fn finish_move(holding: &[&Arc<LogDir>], tp: &TopicPartition) -> Option<Arc<LogDir>> {
+fn finish_move(holding: &[&Arc<LogDir>], tp: &TopicPartition, remover: &FileRemover) -> Option<Arc<LogDir>> {
     let moved = holding.iter().find_map(|to| {
         let from = to.moved_from(tp).ok()??;
         let from = holding.iter().find(|dir| dir.directory_id() == from && !Arc::ptr_eq(dir, to))?;
@@ -107,7 +108,7 @@ fn finish_move(holding: &[&Arc<LogDir>], tp: &TopicPartition) -> Option<Arc<LogD
     match to.finish_move(tp, from) {
         Ok(rest) => {
             info!(partition = %tp, to = %to.path().display(), "completed an interrupted move between log directories");
-            remove_later(rest);
+            remover.remove_later(rest);
             Some(to.clone())
         }
         Err(error) => {
@@ -158,7 +159,7 @@ mod tests {
         let dirs = LogDirs::open(&paths(&folder), OWNER).unwrap();
         let known = TopicPartition::new("known", 0);
         log(&dirs.opened()[1], &known);
-        let mut placement = Placement::new(&dirs, &Hosted::default());
+        let mut placement = Placement::new(&dirs, &Hosted::default(), FileRemover::default());
         for index in 0..6 {
             assert_eq!(placement.place(&known, false, None).unwrap().path(), dirs.opened()[1].path());
             placement.place(&TopicPartition::new("new", index), false, None).unwrap();
@@ -172,7 +173,9 @@ mod tests {
         let dirs = LogDirs::open(&paths(&folder), OWNER).unwrap();
         let tp = TopicPartition::new("twice", 0);
         dirs.opened()[..2].iter().for_each(|dir| log(dir, &tp));
-        let refused = Placement::new(&dirs, &Hosted::default()).place(&tp, false, None).unwrap_err();
+        let refused = Placement::new(&dirs, &Hosted::default(), FileRemover::default())
+            .place(&tp, false, None)
+            .unwrap_err();
         assert!(refused.contains("a/twice-0") && refused.contains("b/twice-0"), "{refused}");
     }
 
@@ -184,7 +187,7 @@ mod tests {
         let dirs = LogDirs::open(&paths(&folder), OWNER).unwrap();
         assert!(dirs.has_unavailable_dirs(), "an empty directory replaced the lost one");
         let tp = TopicPartition::new("sample", 0);
-        let mut placement = Placement::new(&dirs, &Hosted::default());
+        let mut placement = Placement::new(&dirs, &Hosted::default(), FileRemover::default());
         assert!(placement.place(&tp, true, None).is_err());
         assert!(placement.place(&tp, false, None).is_ok());
     }
@@ -197,7 +200,7 @@ mod tests {
         log(&dirs.opened()[0], &tp);
         for dir in &dirs.opened()[..2] {
             dir.file_failed("read", dir.path(), rustix::io::Errno::IO.into());
-            let mut placement = Placement::new(&dirs, &Hosted::default());
+            let mut placement = Placement::new(&dirs, &Hosted::default(), FileRemover::default());
             assert!(placement.place(&tp, true, None).is_err());
             assert!(placement.place(&tp, false, None).is_ok());
         }

@@ -14,7 +14,6 @@ use milena_coordinators::transactions::{Marker, Producer};
 use milena_coordinators_io::{Coordinators, Orphans};
 use milena_crds::deleted::DeletedTopic;
 use milena_node::node::Node;
-use milena_node::retention;
 use milena_records::deletion;
 use milena_replicas::{Hosted, Partition, View};
 use milena_storage::{CheckpointedOffsets, LogDir, LogDirs, PartitionDir, StorageError, TopicPartition};
@@ -187,7 +186,7 @@ pub fn purge_if_low_on_space(dirs: &LogDirs, node: &Node) {
     let mut short = dirs.in_service().filter(|dir| dir.is_low_on_space()).peekable();
     // Do not purge a topic while deleted log files are still being removed from disk, because their removal
     // may free enough space.
-    if view.image.away.is_empty() || short.peek().is_none() || retention::is_being_removed() {
+    if view.image.away.is_empty() || short.peek().is_none() || node.remover.is_busy() {
         return;
     }
     let rollback = node.control.rollback_report();

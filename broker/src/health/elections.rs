@@ -6,6 +6,7 @@ use futures::{StreamExt as _, stream};
 use k8s_openapi::jiff::Timestamp;
 use milena_admin::ElectionNotice;
 use milena_archive::tier::HistoryEnd;
+use milena_archive_io::Archiver;
 use milena_node::node::Node;
 use milena_reasons::Reason;
 use milena_replicas::{HistorySource, Partition, RecoveryReport, clock};
@@ -21,7 +22,8 @@ const MAX_CONCURRENT: usize = 16;
 const REPORT_MS: i64 = 24 * 60 * 60 * 1000;
 
 /// Returns one notice for each partition and finding.
-pub async fn elections(node: &Node) -> Vec<ElectionNotice> {
+pub async fn elections(archiver: &Archiver) -> Vec<ElectionNotice> {
+    let node = &*archiver.node;
     let (view, deadline) = (node.view(), Instant::now() + BUCKET_TIMEOUT);
     let (mut notices, mut lookups) = (Vec::new(), Vec::new());
     for replica in
@@ -38,7 +40,7 @@ pub async fn elections(node: &Node) -> Vec<ElectionNotice> {
     notices.extend(
         view.hosted.replicas().flat_map(|replica| describe_outcomes(node, replica)).take(MAX_PARTITIONS),
     );
-    for lost in milena_archive_io::lost_records(node) {
+    for lost in milena_archive_io::lost_records(archiver) {
         let (first, last, time) =
             (lost.offsets.start, lost.offsets.end.saturating_sub(1), format_time(lost.restore_point_ms));
         let subject = match lost.is_group_offsets() {

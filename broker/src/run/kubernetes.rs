@@ -119,14 +119,14 @@ pub async fn run(mut cli: Cli) -> Result<(), String> {
     let _ = probes.broker.set(broker.clone());
     let claimant = milena_archive_io::Claimant::new(name, kubernetes.lineage());
     tokio::select! {
-        opened = milena_archive_io::open(&broker.node, &cli.archive, Some(claimant)) => opened?,
+        opened = milena_archive_io::open(&broker.archiver, &cli.archive, Some(claimant), None) => opened?,
         signal = signals.wait() => {
             info!("{signal}: stopping before the restore from object storage completed");
             kubernetes.release().await;
             return Ok(());
         }
     }
-    let copy = milena_archive_io::Storage::of(&broker.node).filter(|storage| storage.is_copy());
+    let copy = broker.archiver.storage().filter(|storage| storage.is_copy());
     let copy_watch = OptionFuture::from(copy.map(|_| kubernetes.watch_copy(&cluster))).await;
     let running = Running::start(broker.clone(), started, vec![listener], Some(internal)).await;
     if let Some(listener) = for_rest {
@@ -160,7 +160,7 @@ pub async fn run(mut cli: Cli) -> Result<(), String> {
     if let Some(left) = left {
         left.await;
     }
-    milena_archive_io::write_final_restore_point(&broker.archive_services()).await;
+    milena_archive_io::write_final_restore_point(&broker.archiver).await;
     running.stop().await;
     if let Some((copy, watch)) = copy.zip(copy_watch)
         && watch.is_deleted().await
@@ -308,9 +308,7 @@ impl BrokerProcess for Probes {
         match self.broker.get() {
             None => Some("waiting for the Kubernetes API server".to_owned()),
             Some(broker) if !broker.node.is_ready() => Some("opening its logs".to_owned()),
-            Some(broker)
-                if broker.node.object_storage.get().is_some_and(|storage| storage.is_restoring()) =>
-            {
+            Some(broker) if broker.archiver.is_restoring() => {
                 Some("restoring topics, ACLs and offsets".to_owned())
             }
             Some(broker) => {

@@ -38,13 +38,13 @@ fn is_from(snapshot: &SchemaSnapshot, source: &Source) -> bool {
 impl Schemas {
     /// Returns a snapshot with everything committed before this call.
     pub(super) async fn catch_up(&self) -> Result<Arc<SchemaSnapshot>, Error> {
-        if Source::find(&self.node)?.is_none() {
+        if Source::find(&self.archiver)?.is_none() {
             // Another broker may just have created the topic for the first schema.
             self.node.catch_up(Scope::Topics).await.map_err(|refusal| unavailable(refusal.message))?;
         }
         // Fast path: if this broker leads `_schemas` and the cached snapshot already reaches the high
         // watermark, return it without taking the reader's lock.
-        if let Some(source) = Source::find(&self.node)?.filter(|source| source.replica.is_some())
+        if let Some(source) = Source::find(&self.archiver)?.filter(|source| source.replica.is_some())
             && let Some(known) =
                 self.node.schemas.snapshot.load_full().filter(|known| is_from(known, &source))
             && source.committed_end(&self.peers).await? == known.end
@@ -69,7 +69,7 @@ impl Schemas {
     }
 
     async fn read_to_end(&self, reader: &mut Reader) -> Result<(), Error> {
-        let Some(source) = Source::find(&self.node)? else {
+        let Some(source) = Source::find(&self.archiver)? else {
             reader.read = SchemaSnapshot::default();
             return Ok(());
         };

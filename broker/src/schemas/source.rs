@@ -4,8 +4,8 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
+use milena_archive_io::Archiver;
 use milena_control::cluster::Topic;
-use milena_node::node::Node;
 use milena_peers::Peers;
 use milena_protocol::client::{
     EARLIEST, LATEST, fetch_request, list_offsets_request, offset_at, records_from,
@@ -36,8 +36,9 @@ pub struct Source {
 
 impl Source {
     /// Returns the current leader of `_schemas`, or `None` if that topic does not exist.
-    pub fn find(node: &Node) -> Result<Option<Source>, Error> {
-        if !node.is_ready() || node.object_storage.get().is_some_and(|storage| storage.is_restoring()) {
+    pub fn find(archiver: &Archiver) -> Result<Option<Source>, Error> {
+        let node = &archiver.node;
+        if !node.is_ready() || archiver.is_restoring() {
             return Err(unavailable("the broker is starting"));
         }
         let view = node.view();

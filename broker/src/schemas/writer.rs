@@ -34,7 +34,7 @@ impl Schemas {
         progress: &mut Progress,
     ) -> Result<Reply, Error> {
         topics::ensure(&self.node, TOPIC).await.map_err(|refusal| unavailable(refusal.message))?;
-        let source = Source::find(&self.node)?.ok_or_else(|| unavailable("it was deleted"))?;
+        let source = Source::find(&self.archiver)?.ok_or_else(|| unavailable("it was deleted"))?;
         if source.topic.partition(0).is_some_and(|state| state.mirror.is_some()) {
             let message = format!(
                 "The topic {TOPIC} is mirrored from another cluster by a KafkaMirror: until the cutover, change schemas at the registry \
@@ -97,7 +97,7 @@ impl Schemas {
         progress: &mut Progress,
     ) -> Result<Option<Reply>, Error> {
         let now = self.catch_up().await?;
-        let source = Source::find(&self.node)?.filter(|source| source.topic.id == now.topic);
+        let source = Source::find(&self.archiver)?.filter(|source| source.topic.id == now.topic);
         let replica =
             source.and_then(|source| source.replica).ok_or_else(|| unavailable("its leader has changed"))?;
         let place = |snapshot: &SchemaSnapshot| (snapshot.topic, snapshot.leader_epoch, snapshot.end);

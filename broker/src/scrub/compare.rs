@@ -7,10 +7,11 @@ use std::{
     collections::{BTreeMap, HashMap},
     hash::{DefaultHasher, Hash as _, Hasher as _},
     ops::Range,
-    sync::atomic::{AtomicU64, Ordering},
+    sync::atomic::Ordering,
 };
 
 use bytes::Bytes;
+use milena_node::node::Node;
 use milena_records::Batches;
 use milena_replicas::{Partition, clock};
 use milena_storage::{AbortedTransaction, Chunk, LogReader, Pace, StorageError};
@@ -23,17 +24,15 @@ const MAX_DECOMPRESSED: usize = 256 << 20;
 /// Maximum number of keys that are tracked per replica because it lacks their records.
 const MAX_TRACKED_KEYS: usize = 200_000;
 
-static REQUESTS: AtomicU64 = AtomicU64::new(0);
-
 /// Makes the scan compare a replica.
-pub fn request_comparison(replica: &Partition) {
+pub fn request_comparison(node: &Node, replica: &Partition) {
     replica.set_differences(None);
-    REQUESTS.fetch_add(1, Ordering::AcqRel);
+    node.comparison_requests.fetch_add(1, Ordering::AcqRel);
 }
 
 /// Returns a counter that rises with each request.
-pub(super) fn requests() -> u64 {
-    REQUESTS.load(Ordering::Acquire)
+pub(super) fn requests(node: &Node) -> u64 {
+    node.comparison_requests.load(Ordering::Acquire)
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -3,7 +3,6 @@
 use std::time::{Duration, Instant};
 
 use milena_control::BrokerReport;
-use milena_node::retention::remove_later;
 use milena_replicas::{Damage, Partition, RepairState, clock};
 use milena_storage::StorageError;
 use tracing::{error, info, warn};
@@ -74,7 +73,7 @@ fn repair(scrubber: &Scrubber, replica: &Partition) -> Result<(), StorageError> 
         let (is_complete, is_inexact) = (repair.is_complete(), repair.is_inexact());
         let installed = replica.with_log(|log| log.install_repair(repair, clock::now_ms()));
         let Some(garbage) = installed.transpose()?.flatten() else { break };
-        remove_later(garbage);
+        scrubber.peers.node.remover.remove_later(garbage);
         if copies.has_skipped {
             warn!(partition = %replica.name(), "DATA LOSS: skipped damaged records as requested");
         } else if is_inexact {

@@ -34,7 +34,7 @@ fn interval_of(config: &LogConfig, interval: Duration) -> Duration {
 /// Verifies the requested segments, and then those that are due, oldest first. Returns the time until the next
 /// one is due.
 pub(super) fn run(scrubber: &Scrubber) -> Duration {
-    let count_requests = || (verification_requests(), compare::requests());
+    let count_requests = || (verification_requests(), compare::requests(&scrubber.peers.node));
     let (node, now_ms, requests) = (&scrubber.peers.node, clock::now_ms(), count_requests());
     let interval = node.config().scrub_interval();
     let (mut due, mut delay) = (Vec::new(), interval.unwrap_or(MAX_DELAY));

@@ -29,7 +29,7 @@ use tokio::time::{Instant, sleep};
 use tracing::{debug, warn};
 
 use super::{RETRY_DELAYS, Storage, answer_restore_point, now_ms, offsets, runs_cluster_tasks, save_packed};
-use crate::Services;
+use crate::Archiver;
 
 /// Interval between checks for metadata changes that call for a new restore point, and between attempts after
 /// a failure.
@@ -55,7 +55,7 @@ const CONSISTENT_FEATURE_LEVEL: i16 = 2;
 const PACKS_FEATURE_LEVEL: i16 = 4;
 
 /// Takes and expires restore points while this broker has the lowest ID among the live brokers.
-pub(super) async fn maintain_restore_points(storage: &Storage, broker: &Services) {
+pub(super) async fn maintain_restore_points(storage: &Storage, broker: &Archiver) {
     let node = &broker.node;
     let (mut last, mut failing_since) = (None::<(Instant, Catalog)>, None::<Instant>);
     let (mut looked_at, mut expiry_failed) = (Arc::<ClusterImage>::default(), false);
@@ -112,7 +112,7 @@ pub(super) async fn maintain_restore_points(storage: &Storage, broker: &Services
 
 /// Writes one restore point. It captures all partitions and offsets at the same instant, unless a broker has no
 /// bucket yet or would not keep the objects that such a restore point needs (safety rule 23).
-pub(super) async fn write(storage: &Storage, broker: &Services) -> Result<(), String> {
+pub(super) async fn write(storage: &Storage, broker: &Archiver) -> Result<(), String> {
     if !supports_consistent_restore_points(broker) {
         return write_without_cut(storage, broker).await;
     }
@@ -138,8 +138,8 @@ fn describe_exceptions(points: &RestorePoints) -> Option<String> {
 
 /// Returns the records that partitions have lost and that a restore point still has. Only the broker that takes
 /// restore points returns any.
-pub fn lost_records(node: &Node) -> Vec<LostRecords> {
-    let storage = Storage::of(node).filter(|_| runs_cluster_tasks(node));
+pub fn lost_records(broker: &Archiver) -> Vec<LostRecords> {
+    let storage = broker.storage().filter(|_| runs_cluster_tasks(&broker.node));
     storage.map(|storage| storage.lost_records.lock().clone()).unwrap_or_default()
 }
 
@@ -147,7 +147,7 @@ fn detect_teardown(storage: &Storage, image: &ClusterImage) -> bool {
     storage.claimant.is_some() && storage.teardown.lock().observe(image, std::time::Instant::now())
 }
 
-fn supports_consistent_restore_points(broker: &Services) -> bool {
+fn supports_consistent_restore_points(broker: &Archiver) -> bool {
     broker.node.view().image.features().level(OBJECT_STORAGE) >= CONSISTENT_FEATURE_LEVEL
 }
 
@@ -161,7 +161,7 @@ fn is_offline(image: &ClusterImage, topic: &Topic, partition: i32) -> bool {
         || topic.partition(partition).is_some_and(|state| state.leader.is_none())
 }
 
-async fn write_without_cut(storage: &Storage, broker: &Services) -> Result<(), String> {
+async fn write_without_cut(storage: &Storage, broker: &Archiver) -> Result<(), String> {
     let mut catalog = describe(&broker.node.view().image, &broker.node.config());
     catalog.groups = offsets::fetch_all(broker).await?;
     catalog.write(&storage.bucket, now_ms()).await.map_err(|error| error.to_string())
@@ -169,7 +169,7 @@ async fn write_without_cut(storage: &Storage, broker: &Services) -> Result<(), S
 
 /// Deletes expired restore points. Then updates `storage.unreferenced_topics`, the deleted topics that none
 /// of the remaining restore points contains.
-async fn expire(storage: &Storage, broker: &Services) -> Result<(), String> {
+async fn expire(storage: &Storage, broker: &Archiver) -> Result<(), String> {
     let (node, mut points) = (&broker.node, storage.restore_points.lock().await);
     let brokers = if supports_consistent_restore_points(broker) {
         live_brokers(&node.view().image)
@@ -192,7 +192,7 @@ fn live_brokers(image: &ClusterImage) -> Vec<i32> {
 }
 
 /// Gives the broker that takes a restore point access to the cluster's metadata, brokers and group offsets.
-struct Brokers<'a>(&'a Services);
+struct Brokers<'a>(&'a Archiver);
 
 impl Brokers<'_> {
     /// Sends a frame with its length prefix to another broker, and returns the response.
@@ -213,7 +213,7 @@ impl Brokers<'_> {
 impl Cluster for Brokers<'_> {
     fn metadata(&self) -> Result<ClusterMetadata, String> {
         let image = self.0.node.view().image.clone();
-        if Storage::of(&self.0.node).is_some_and(|storage| detect_teardown(storage, &image)) {
+        if self.0.storage().is_some_and(|storage| detect_teardown(storage, &image)) {
             return Err("topics have just vanished, so the cluster may be being deleted".to_owned());
         }
         let catalog = describe(&image, &self.0.node.config());
@@ -273,7 +273,7 @@ impl Cluster for Brokers<'_> {
 
     async fn save_packed(&self, broker: i32, request: &packs::Request) -> packs::Response {
         if broker == self.0.node.id {
-            return save_packed(&self.0.node, request.clone()).await;
+            return save_packed(self.0, request.clone()).await;
         }
         self.exchange(broker, request.encode(), SAVE_TIMEOUT)
             .await

@@ -1,8 +1,8 @@
 //! Runs `milena-archive` inside a broker: tiered storage, restore points, and restores from another cluster's
 //! bucket.
 //!
-//! [`open`] attaches a [`Storage`] to the broker, and [`start`] spawns the background tasks. A broker without
-//! a bucket has no `Storage`.
+//! [`open`] attaches a [`Storage`] to the broker's [`Archiver`], and [`start`] spawns the background tasks.
+//! A broker without a bucket has no `Storage`.
 //!
 //! # Invariants
 //!
@@ -35,15 +35,14 @@ use std::{
 };
 
 use backon::{ExponentialBuilder, Retryable as _};
-use futures::future::BoxFuture;
 use milena_archive::{
     bucket::{Bucket, BucketError, Gate, Ownership, Renewal, Scheme},
     catalog::{Claim, RestorePoints, delete_copy},
-    tier::{Archive, Packer},
+    tier::{Archive, Origin, Packer},
 };
 use milena_control::cluster::ClusterImage;
 use milena_coordinators_io::Coordinators;
-use milena_node::node::{Node, ObjectStorage, StorageHandle};
+use milena_node::node::Node;
 use milena_peers::Peers;
 use milena_reasons::BrokerCondition;
 use parking_lot::Mutex;
@@ -61,7 +60,6 @@ pub use claimant::Claimant;
 pub use marks::{answer_restore_point, save_packed};
 pub use metrics::metrics_text;
 pub use milena_archive::catalog::LostRecords;
-pub use milena_node::node::OriginTopic;
 pub use tokens::is_copy_of_bucket_owner;
 
 /// Delays between retries of background work that fails, for example because the bucket is unavailable.
@@ -76,14 +74,32 @@ const MISSING_OBJECT_PERIOD: Duration = Duration::from_secs(15 * 60);
 /// Timeout for the final restore point at shutdown.
 const FINAL_RESTORE_POINT_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The parts of a broker that restore points and restores need.
-pub struct Services {
+/// A broker's object storage, with the parts of the broker that tiering, restore points and restores need.
+pub struct Archiver {
     /// The broker's state.
     pub node: Arc<Node>,
     /// Connections to the other brokers.
     pub peers: Arc<Peers>,
     /// Group and transaction coordinators.
     pub coordinators: Arc<Coordinators>,
+    storage: OnceLock<Arc<Storage>>,
+}
+
+impl Archiver {
+    /// Creates an archiver that has no bucket until [`open`] attaches one.
+    pub fn new(peers: Arc<Peers>, coordinators: Arc<Coordinators>) -> Archiver {
+        Archiver { node: peers.node.clone(), peers, coordinators, storage: OnceLock::new() }
+    }
+
+    /// Returns the object storage, or `None` if the broker has no bucket.
+    pub fn storage(&self) -> Option<&Arc<Storage>> {
+        self.storage.get()
+    }
+
+    /// Returns whether a restore is still re-creating topics and committed offsets, so that clients must wait.
+    pub fn is_restoring(&self) -> bool {
+        self.storage().is_some_and(|storage| storage.is_restoring())
+    }
 }
 
 /// One broker's handle to the cluster's bucket.
@@ -148,58 +164,21 @@ struct Claimed {
     origin: Option<Bucket>,
 }
 
-impl ObjectStorage for Storage {
-    fn is_restoring(&self) -> bool {
-        Storage::is_restoring(self)
-    }
-
-    fn condition(&self) -> Option<BrokerCondition> {
-        Storage::condition(self)
-    }
-
-    fn origin_of(&self, name: &str, id: Uuid) -> Option<OriginTopic> {
-        self.find_origin(name, id, None)
-    }
-
-    fn is_copy(&self) -> bool {
-        Storage::is_copy(self)
-    }
-
-    fn delete_copy(&self) -> BoxFuture<'_, ()> {
-        Box::pin(Storage::delete_copy(self))
-    }
-}
-
 impl Storage {
-    /// Returns the object storage that [`open`] attached to this broker, or `None` if the broker has no
-    /// bucket.
-    pub fn of(node: &Node) -> Option<&Storage> {
-        node.object_storage.get()?.downcast_ref()
-    }
-
     /// For a partition that was restored from another cluster, returns the topic in that cluster from which
     /// it gets its first records. Returns `None` if the partition starts empty, or if its topic was deleted
     /// and re-created after the restore.
-    pub fn partition_origin(&self, name: &str, id: Uuid, partition: i32) -> Option<OriginTopic> {
-        self.find_origin(name, id, Some(partition))
-    }
-
-    fn find_origin(&self, name: &str, id: Uuid, partition: Option<i32>) -> Option<OriginTopic> {
+    fn partition_origin(&self, name: &str, id: Uuid, partition: i32) -> Option<Origin> {
         let claimed = self.claimed.borrow().clone()?;
         let beginning = claimed.claim.beginning.as_ref()?;
         let topic = beginning
             .topics
             .get(name)
             .filter(|topic| topic.tiered && topic.id.is_none_or(|own| own == id))
-            .filter(|topic| {
-                partition.is_none_or(|index| {
-                    index < topic.partitions && topic.empty.binary_search(&index).is_err()
-                })
-            })?;
-        Some(OriginTopic {
+            .filter(|topic| partition < topic.partitions && topic.empty.binary_search(&partition).is_err())?;
+        Some(Origin {
             bucket: claimed.origin.clone()?,
-            id: topic.origin_id,
-            partitions: topic.partitions,
+            topic_id: topic.origin_id,
             moment_ms: beginning.until_ms,
             sequence: topic.sequence,
         })
@@ -289,20 +268,18 @@ impl Storage {
 /// Waits if the cluster still has to be restored, or if it is new and finds another cluster's backups. In
 /// Kubernetes, where `claimant` is set, that wait is indefinite. In standalone mode, this fails instead.
 ///
+/// `sibling` is another broker in the same standalone process. The two brokers then share their ownership of the
+/// bucket prefix.
+///
 /// # Errors
 /// A message that describes the misconfiguration.
-pub async fn open(node: &Node, args: &ObjectStorageArgs, claimant: Option<Claimant>) -> Result<(), String> {
-    open_with_sibling(node, args, claimant, None).await
-}
-
-/// Opens the bucket as [`open`] does. `sibling` is another broker in the same standalone process; the two
-/// brokers then share their ownership of the bucket prefix.
-pub async fn open_with_sibling(
-    node: &Node,
+pub async fn open(
+    broker: &Archiver,
     args: &ObjectStorageArgs,
     claimant: Option<Claimant>,
-    sibling: Option<&Node>,
+    sibling: Option<&Archiver>,
 ) -> Result<(), String> {
+    let (node, sibling) = (&*broker.node, sibling.and_then(Archiver::storage));
     let Some(url) = &args.object_storage else { return Ok(()) };
     if let Some(origin) = args.origin().filter(|origin| origin.overlaps(url)) {
         return Err(format!(
@@ -312,12 +289,12 @@ pub async fn open_with_sibling(
     let remembered = claim::remembered(node, url);
     // Create the directory of a `file://` bucket only on first use. If it is missing later, its volume is not
     // mounted, and re-creating it would hide that.
-    if url.scheme() == Scheme::File && remembered.is_none() && sibling.and_then(Storage::of).is_none() {
+    if url.scheme() == Scheme::File && remembered.is_none() && sibling.is_none() {
         std::fs::create_dir_all(url.root()).map_err(|error| format!("cannot create {url}: {error}"))?;
     }
     let ungated = Bucket::open(url, &args.options())?;
     let claimant = claimant.map(Arc::new);
-    let ownership = match sibling.and_then(Storage::of) {
+    let ownership = match sibling {
         Some(storage) => storage.ownership.clone(),
         None => {
             let renewal = if claimant.is_some() { Renewal::Explicit } else { Renewal::BeforeWrites };
@@ -326,9 +303,10 @@ pub async fn open_with_sibling(
         }
     };
     let (bucket, gate) = ungated.owned_by(ownership.clone()).behind_gate();
-    node.object_storage.get_or_init(|| {
+    node.bucket.get_or_init(|| bucket.clone());
+    let storage = broker.storage.get_or_init(|| {
         let (was_open, claimed, obstacle, restore_point_error, outlook, archive) = Default::default();
-        let storage = Storage {
+        Arc::new(Storage {
             restore_points: RestorePoints::new(bucket.clone()).into(),
             attempt: Mutex::default(),
             packer: Arc::new(Packer::new(node.id).into()),
@@ -352,10 +330,8 @@ pub async fn open_with_sibling(
             restore_point_error,
             outlook,
             archive,
-        };
-        Arc::new(StorageHandle::new(storage.bucket.clone(), storage))
+        })
     });
-    let storage = Storage::of(node).ok_or("a different object storage is already attached to this broker")?;
     let waits = match &remembered {
         Some(claim) => claim.is_restoring(),
         None => args.origin().is_some() && !claim::has_logs(node),
@@ -377,10 +353,10 @@ pub async fn open_with_sibling(
 
 /// Spawns the tasks that restore the cluster, maintain its ownership of the prefix, take restore points and
 /// report the `ObjectStorage` condition. They run until `stop`.
-pub fn start(broker: Services, mut stop: watch::Receiver<bool>) {
-    tiering::start(&broker.node, stop.clone());
+pub fn start(broker: Arc<Archiver>, mut stop: watch::Receiver<bool>) {
+    tiering::start(broker.clone(), stop.clone());
     tokio::spawn(async move {
-        let Some(storage) = Storage::of(&broker.node) else { return };
+        let Some(storage) = broker.storage() else { return };
         let work = async {
             restore::run(storage, &broker).await;
             join!(
@@ -398,8 +374,8 @@ pub fn start(broker: Services, mut stop: watch::Receiver<bool>) {
 
 /// Waits until the restore is complete or the broker stops. A consumer that connected before its group's
 /// offsets were restored would start at the wrong offset.
-pub async fn until_restored(node: Arc<Node>, mut stop: watch::Receiver<bool>) {
-    let Some(storage) = Storage::of(&node) else { return };
+pub async fn until_restored(broker: Arc<Archiver>, mut stop: watch::Receiver<bool>) {
+    let Some(storage) = broker.storage() else { return };
     let mut claims = storage.claimed.subscribe();
     tokio::select! {
         _ = claims.wait_for(|claimed| claimed.as_ref().is_none_or(|claimed| !claimed.claim.is_restoring())) => {}
@@ -408,8 +384,8 @@ pub async fn until_restored(node: Arc<Node>, mut stop: watch::Receiver<bool>) {
 }
 
 /// Takes a final restore point before shutdown, if this is the broker that takes restore points.
-pub async fn write_final_restore_point(broker: &Services) {
-    let Some(storage) = Storage::of(&broker.node) else { return };
+pub async fn write_final_restore_point(broker: &Archiver) {
+    let Some(storage) = broker.storage() else { return };
     if storage.bucket.trouble().is_none() && !storage.is_restoring() && runs_cluster_tasks(&broker.node) {
         // Retry, because taking a restore point fails if a partition changes meanwhile, for example because
         // its topic was just created.

@@ -31,7 +31,7 @@ use tokio::{
 use uuid::Uuid;
 
 use super::{Storage, now_ms};
-use crate::Services;
+use crate::Archiver;
 
 /// Maximum time for which a restore point delays transaction commit markers, in milliseconds.
 const MAX_PAUSE_MS: u32 = 2000;
@@ -67,8 +67,8 @@ pub(super) struct Attempt {
 
 /// Handles a request from the broker that coordinates a restore point. Each request is one step of taking the
 /// restore point, such as pausing transaction commits or uploading records.
-pub async fn answer_restore_point(broker: &Services, question: &Request) -> Response {
-    let Some(storage) = Storage::of(&broker.node) else {
+pub async fn answer_restore_point(broker: &Archiver, question: &Request) -> Response {
+    let Some(storage) = broker.storage() else {
         return Response::Failed("the broker has no object storage configured".to_owned());
     };
     let none = |()| Vec::<LedPartition>::new();
@@ -94,7 +94,7 @@ pub async fn answer_restore_point(broker: &Services, question: &Request) -> Resp
     }
 }
 
-async fn prepare(storage: &Storage, broker: &Services) -> Result<(), CutError> {
+async fn prepare(storage: &Storage, broker: &Archiver) -> Result<(), CutError> {
     let read_only = block_in_place(|| {
         check_ready(broker)?;
         let view = broker.node.view();
@@ -105,7 +105,7 @@ async fn prepare(storage: &Storage, broker: &Services) -> Result<(), CutError> {
     Ok(freeze_ends(&storage.bucket, read_only).await?)
 }
 
-fn check_ready(broker: &Services) -> Result<(), CutError> {
+fn check_ready(broker: &Archiver) -> Result<(), CutError> {
     coordinator_partitions(&broker.coordinators)?;
     if super::catalog::supports_packs(&broker.node) {
         return Ok(());
@@ -139,7 +139,7 @@ fn coordinator_partitions(coordinators: &Coordinators) -> Result<Vec<LedPartitio
     Ok(transactions.into_iter().chain(groups).map(describe).collect())
 }
 
-async fn pause(storage: &Storage, broker: &Services, sequence: u64) -> Result<Vec<LedPartition>, CutError> {
+async fn pause(storage: &Storage, broker: &Archiver, sequence: u64) -> Result<Vec<LedPartition>, CutError> {
     let coordinators = &broker.coordinators;
     {
         let mut attempt = storage.attempt.lock();
@@ -196,7 +196,7 @@ fn resume(coordinators: &Coordinators, sequence: u64) -> Result<Vec<LedPartition
     coordinator_partitions(coordinators)
 }
 
-fn mark(storage: &Storage, node: &Arc<Node>, sequence: u64) -> Result<Vec<LedPartition>, CutError> {
+fn mark(storage: &Arc<Storage>, node: &Node, sequence: u64) -> Result<Vec<LedPartition>, CutError> {
     let (view, mut led, mut marks, mut unsaved) = (node.view(), Vec::new(), Vec::new(), Vec::new());
     for replica in view.hosted.replicas().filter(|replica| replica.is_leader()) {
         let Some(archived) = replica.archived() else { continue };
@@ -242,11 +242,11 @@ fn mark(storage: &Storage, node: &Arc<Node>, sequence: u64) -> Result<Vec<LedPar
     }
     attempt.marks = Some(marks);
     attempt.unsaved.extend(unsaved);
-    let node = Arc::downgrade(node);
+    let storage = Arc::downgrade(storage);
     tokio::spawn(async move {
         sleep(MARK_LIFETIME).await;
-        if let Some(storage) = node.upgrade().as_deref().and_then(Storage::of) {
-            take_marks(storage, sequence);
+        if let Some(storage) = storage.upgrade() {
+            take_marks(&storage, sequence);
         }
     });
     Ok(led)
@@ -305,9 +305,9 @@ async fn save_partition(name: String, mark: Mark, sequence: u64) -> Result<(), C
 }
 
 /// Handles the request to save the marked records, with those of slow partitions in packs.
-pub async fn save_packed(node: &Node, request: packs::Request) -> packs::Response {
-    let marked =
-        Storage::of(node).and_then(|storage| Some((storage, take_marks(storage, request.sequence)?)));
+pub async fn save_packed(broker: &Archiver, request: packs::Request) -> packs::Response {
+    let node = &broker.node;
+    let marked = broker.storage().and_then(|storage| Some((storage, take_marks(storage, request.sequence)?)));
     let Some((storage, (marks, unsaved))) = marked else { return interrupted().into() };
     if let Some(first) = unsaved.first().filter(|_| request.catching_up.is_none()) {
         return packs::Response::Failed(first.to_string());

@@ -3,13 +3,12 @@
 use std::fmt::Write as _;
 
 use milena_archive::bucket::Request;
-use milena_node::node::Node;
 
-use crate::Storage;
+use crate::Archiver;
 
 /// Returns the metrics in the Prometheus text format, to be placed before the broker's other metrics.
-pub fn metrics_text(node: &Node) -> String {
-    let Some(storage) = Storage::of(node) else { return super::tiering::metrics_text(node) };
+pub fn metrics_text(broker: &Archiver) -> String {
+    let Some(storage) = broker.storage() else { return super::tiering::metrics_text(broker) };
     let (counters, outlook, mut text) =
         (storage.bucket.counters(), storage.outlook.lock().clone(), String::new());
     let mut show = |name: &str, help: &str, series: &[(String, u64)]| {
@@ -50,5 +49,5 @@ pub fn metrics_text(node: &Node) -> String {
         let help = "Time until a disk is full, at the growth rate since the bucket began to fail";
         show("disk_full_seconds", help, &one(time_ms.unsigned_abs() / 1000));
     }
-    text + &super::tiering::metrics_text(node)
+    text + &super::tiering::metrics_text(broker)
 }

@@ -22,7 +22,7 @@ use milena_coordinators::groups::{
 };
 use milena_coordinators_io::{OFFSETS_TOPIC, coordinator_of};
 
-use crate::Services;
+use crate::Archiver;
 
 /// Timeout for a request to another broker.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -45,7 +45,7 @@ fn text(text: &str) -> StrBytes {
 ///
 /// # Errors
 /// A message that names the coordinator that failed.
-pub(super) async fn fetch_all(broker: &Services) -> Result<BTreeMap<String, GroupOffsets>, String> {
+pub(super) async fn fetch_all(broker: &Archiver) -> Result<BTreeMap<String, GroupOffsets>, String> {
     let Some(topic) = broker.node.view().image.topic(OFFSETS_TOPIC).cloned() else {
         return Ok(BTreeMap::new());
     };
@@ -90,7 +90,7 @@ fn group_of_each_partition(partitions: i32) -> BTreeMap<i32, String> {
     found
 }
 
-async fn list(broker: &Services, id: i32) -> Result<Vec<String>, String> {
+async fn list(broker: &Archiver, id: i32) -> Result<Vec<String>, String> {
     if id == broker.node.id {
         let mut groups = Vec::new();
         let listed =
@@ -104,7 +104,7 @@ async fn list(broker: &Services, id: i32) -> Result<Vec<String>, String> {
 }
 
 async fn fetch(
-    broker: &Services,
+    broker: &Archiver,
     id: i32,
     groups: &[String],
 ) -> Result<BTreeMap<String, GroupOffsets>, String> {
@@ -151,7 +151,7 @@ async fn fetch(
 ///
 /// # Errors
 /// The reason why the coordinator did not accept them.
-pub(super) async fn commit(broker: &Services, group: &str, offsets: &GroupOffsets) -> Result<(), String> {
+pub(super) async fn commit(broker: &Archiver, group: &str, offsets: &GroupOffsets) -> Result<(), String> {
     let image = broker.node.view().image.clone();
     let leader = coordinator_of(&image, OFFSETS_TOPIC, group);
     let leader = leader.ok_or("the group has no coordinator yet")?;

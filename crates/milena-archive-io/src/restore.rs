@@ -32,7 +32,7 @@ use tracing::{info, warn};
 pub(super) use access::check_authorization;
 
 use super::{RETRY_DELAYS, Storage, claim, offsets, runs_cluster_tasks};
-use crate::Services;
+use crate::Archiver;
 
 /// Interval at which waiting brokers read `cluster.json` to see whether the restore is done.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -43,7 +43,7 @@ const LEADERS_TIMEOUT: Duration = Duration::from_secs(20);
 const MAX_CONCURRENT_REQUESTS: usize = 16;
 
 /// Runs or waits for the restore, and returns when it is complete.
-pub(super) async fn run(storage: &Storage, broker: &Services) {
+pub(super) async fn run(storage: &Storage, broker: &Archiver) {
     let (mut is_open, mut delays) = (false, RETRY_DELAYS.build());
     while storage.is_restoring() {
         let step = async {
@@ -67,7 +67,7 @@ pub(super) async fn run(storage: &Storage, broker: &Services) {
     }
 }
 
-async fn restore(storage: &Storage, broker: &Services) -> Result<(), String> {
+async fn restore(storage: &Storage, broker: &Archiver) -> Result<(), String> {
     let (node, said) = (&broker.node, |error: BucketError| error.to_string());
     // `cluster.json` records whether the restore is done. Read it from the bucket, because the cached copy
     // may be outdated. Repeating a finished restore would reset group offsets after clients have connected.
@@ -221,7 +221,7 @@ async fn wait_for_topics(
 /// log's end, so that the group does not skip new records.
 async fn commit_offsets(
     storage: &Storage,
-    broker: &Services,
+    broker: &Archiver,
     catalog: &Catalog,
     beginning: &RestorePlan,
 ) -> Result<(), String> {

@@ -12,10 +12,10 @@ use std::sync::Arc;
 
 use milena_archive::{
     layout::PartitionFolder,
-    tier::{Archive, ArchivedLog, CHUNK_BYTES, Limits, Origin},
+    tier::{Archive, ArchivedLog, CHUNK_BYTES, Limits},
 };
 use milena_control::cluster::Topic;
-use milena_node::{memory, node::Node};
+use milena_node::memory;
 use milena_replicas::Partition;
 use tokio::{join, sync::watch};
 
@@ -25,7 +25,7 @@ pub(super) use prefix::check_prefix;
 pub(super) use state::DISCARD_STEPS;
 pub use state::remote_failure;
 
-use super::{Storage, claim};
+use super::{Archiver, Storage, claim};
 
 /// Uploads to the bucket may use `1 / MEMORY_DIVISOR` of the broker's memory limit, and reads from the bucket
 /// may use the same amount.
@@ -35,8 +35,8 @@ const EXTRA_BLOCKING_THREADS: usize = 4;
 
 /// Returns the tiered storage state that all partitions on this broker share, or `None` if the broker has no
 /// bucket.
-fn archive(node: &Node) -> Option<&Arc<Archive>> {
-    let storage = Storage::of(node)?;
+fn archive(broker: &Archiver) -> Option<&Arc<Archive>> {
+    let (node, storage) = (&broker.node, broker.storage()?);
     Some(storage.archive.get_or_init(|| {
         let config = node.config();
         let memory_bytes = memory::budgets().limit().map_or(usize::MAX, |limit| limit / MEMORY_DIVISOR);
@@ -55,7 +55,7 @@ fn archive(node: &Node) -> Option<&Arc<Archive>> {
 }
 
 /// Attaches tiered storage to a newly opened replica. `is_new` is whether its log was just created.
-pub fn attach_bucket(node: &Node, topic: &Topic, replica: Partition, is_new: bool) -> Partition {
+pub fn attach_bucket(broker: &Archiver, topic: &Topic, replica: Partition, is_new: bool) -> Partition {
     // Internal topics are never tiered, because coordinators read their whole logs when they load and must
     // not depend on the bucket.
     if topic.is_internal() {
@@ -66,12 +66,12 @@ pub fn attach_bucket(node: &Node, topic: &Topic, replica: Partition, is_new: boo
     // if the log starts after offset 0. It is also so for any compacted log, because the bucket may still
     // have values that were compacted away locally.
     let is_ambiguous = replica.reader().log_start_offset() > 0 || replica.config().log.cleanup_compact;
-    let may_be_legacy = recorded.is_none() && is_ambiguous && claim::has_had_bucket(node);
+    let may_be_legacy = recorded.is_none() && is_ambiguous && claim::has_had_bucket(&broker.node);
     let replica = replica.with_remote_state(recorded, may_be_legacy);
-    let Some(archive) = archive(node) else { return replica };
+    let Some(archive) = archive(broker) else { return replica };
     let folder = PartitionFolder { topic_id: topic.id, partition: replica.index };
     let replica = replica.with_bucket(ArchivedLog::new(archive.clone(), folder), is_new);
-    if let Some(storage) = Storage::of(node) {
+    if let Some(storage) = broker.storage() {
         find_origin(storage, &replica);
     }
     replica
@@ -86,29 +86,24 @@ fn find_origin(storage: &Storage, replica: &Partition) -> bool {
     {
         return false;
     }
-    let Some(topic) = storage.partition_origin(&replica.topic, replica.topic_id, replica.index) else {
+    let Some(origin) = storage.partition_origin(&replica.topic, replica.topic_id, replica.index) else {
         return false;
     };
-    replica.begin_with(Origin {
-        bucket: topic.bucket,
-        topic_id: topic.id,
-        moment_ms: topic.moment_ms,
-        sequence: topic.sequence,
-    });
+    replica.begin_with(origin);
     true
 }
 
 /// Spawns the tiered storage task, which runs until `stop`. The task tells the control plane which partitions
 /// have records in object storage. If the broker has a bucket, the task also tiers the broker's partitions.
-pub fn start(node: &Arc<Node>, mut stop: watch::Receiver<bool>) {
-    let node = node.clone();
+pub fn start(broker: Arc<Archiver>, mut stop: watch::Receiver<bool>) {
     tokio::spawn(async move {
+        let node = &broker.node;
         let keep = async {
-            if let (Some(archive), Some(storage)) = (archive(&node), Storage::of(&node)) {
-                join!(keepers::run(&node, storage, archive), deleted::run(&node, storage, archive));
+            if let (Some(archive), Some(storage)) = (archive(&broker), broker.storage()) {
+                join!(keepers::run(node, storage, archive), deleted::run(node, storage, archive));
             }
         };
-        let work = async { join!(state::run(&node), keep) };
+        let work = async { join!(state::run(&broker), keep) };
         tokio::select! {
             _ = stop.wait_for(|stop| *stop) => {}
             _ = work => {}

@@ -3,19 +3,19 @@
 
 mod catch_up;
 mod failed_batches;
-mod object_storage;
 mod schema_cache;
 mod zones;
 
 use std::{
     sync::{
         Arc, OnceLock,
-        atomic::{AtomicI64, Ordering},
+        atomic::{AtomicI64, AtomicU64, Ordering},
     },
     time::Duration,
 };
 
 use arc_swap::{ArcSwap, ArcSwapOption, Guard};
+use milena_archive::bucket::Bucket;
 use milena_config::BrokerConfig;
 use milena_control::{
     BrokerReport, ControlPlane,
@@ -25,7 +25,10 @@ use milena_crds::partition::{Generation, PartitionState};
 use milena_net::{ConnectedClients, Limits};
 use milena_replicas::{Partition, View};
 use milena_storage::LogDirs;
-use tokio::{sync::watch, time::timeout};
+use tokio::{
+    sync::{Mutex, watch},
+    time::timeout,
+};
 use uuid::Uuid;
 
 use crate::{
@@ -34,12 +37,12 @@ use crate::{
     auth::{authorization::Authorizer, quotas::QuotaBuckets},
     memory::{self, MemoryPool},
     metrics::{Crossing, Metrics},
+    retention::FileRemover,
     throttle::Throttles,
     transport_state::TransportState,
 };
 
 pub use failed_batches::FailedBatches;
-pub use object_storage::{ObjectStorage, OriginTopic, StorageHandle};
 pub use schema_cache::{SchemaCache, SchemaSnapshot};
 pub use zones::ZoneLayout;
 
@@ -69,8 +72,15 @@ pub struct Node {
     pub throttles: Throttles,
     /// Token buckets for client quotas.
     pub rates: QuotaBuckets,
-    /// The cluster's object storage, if any. Set before the logs are opened.
-    pub object_storage: OnceLock<Arc<StorageHandle>>,
+    /// The cluster's bucket, if any. It is set before the logs are opened. Writes succeed only while this cluster
+    /// owns the prefix.
+    pub bucket: OnceLock<Bucket>,
+    /// Removes the files that logs no longer need.
+    pub remover: FileRemover,
+    /// Serializes changes of IP quotas, because each one rewrites the whole config value.
+    pub ip_quota_changes: Mutex<()>,
+    /// Number of requests to compare a replica with the others. A change wakes the scrubber.
+    pub comparison_requests: AtomicU64,
     /// The state of replication through object storage.
     pub transport: TransportState,
     /// This broker's cached copy of the schema registry's state.
@@ -130,7 +140,10 @@ impl Node {
             control,
             dirs,
             throttles,
-            object_storage: OnceLock::new(),
+            bucket: OnceLock::new(),
+            remover: FileRemover::default(),
+            ip_quota_changes: Mutex::default(),
+            comparison_requests: AtomicU64::new(0),
             transport: TransportState::new(memory::budgets()),
             schemas: SchemaCache::default(),
             failed_batches: FailedBatches::default(),
@@ -156,9 +169,14 @@ impl Node {
         self.config.load_full()
     }
 
+    /// Returns whether this broker has object storage.
+    pub fn has_bucket(&self) -> bool {
+        self.bucket.get().is_some()
+    }
+
     /// Returns the features that this broker supports, whatever the other brokers support.
     pub fn supported_features(&self) -> Features {
-        Features::supported(self.object_storage.get().is_some())
+        Features::supported(self.has_bucket())
     }
 
     /// Returns the feature level that clients may use: the lowest among all brokers, capped by the config.

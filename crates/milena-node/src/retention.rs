@@ -14,33 +14,38 @@ use crate::{memory::ClientState, node::Node};
 /// producer's default `delivery.timeout.ms`.
 const MIN_RETRY_WINDOW_MS: i32 = 120_000;
 
-/// Serializes file removals, because concurrent ones would starve appends of disk time.
-static REMOVAL_LOCK: Mutex<()> = Mutex::const_new(());
+/// Removes a broker's files in the background, one set at a time, because concurrent removals would starve appends
+/// of disk time.
+#[derive(Clone, Default)]
+pub struct FileRemover(Arc<Mutex<()>>);
 
-/// Returns whether files are being removed, which will free disk space.
-pub fn is_being_removed() -> bool {
-    REMOVAL_LOCK.try_lock().is_err()
-}
+impl FileRemover {
+    /// Returns whether files are being removed, which will free disk space.
+    pub fn is_busy(&self) -> bool {
+        self.0.try_lock().is_err()
+    }
 
-/// Removes files after `delay` (`file.delete.delay.ms`), because readers may still use them.
-pub fn remove_after(garbage: Garbage, delay: Duration) {
-    tokio::spawn(async move {
-        tokio::time::sleep(delay).await;
-        let _turn = REMOVAL_LOCK.lock().await;
-        let removed = spawn_blocking(move || garbage.remove()).await;
-        if let Ok(Err(error)) = removed {
-            warn!(%error, "cannot remove deleted log files; they use disk space until the broker restarts");
-        }
-    });
-}
+    /// Removes files after `delay` (`file.delete.delay.ms`), because readers may still use them.
+    pub fn remove_after(&self, garbage: Garbage, delay: Duration) {
+        let lock = self.0.clone();
+        tokio::spawn(async move {
+            tokio::time::sleep(delay).await;
+            let _turn = lock.lock().await;
+            let removed = spawn_blocking(move || garbage.remove()).await;
+            if let Ok(Err(error)) = removed {
+                warn!(%error, "cannot remove deleted log files; they use disk space until the broker restarts");
+            }
+        });
+    }
 
-/// Removes a partition's remaining files in the background, because large files take time.
-pub fn remove_later(garbage: Garbage) {
-    remove_after(garbage, Duration::ZERO);
+    /// Removes a partition's remaining files without a delay.
+    pub fn remove_later(&self, garbage: Garbage) {
+        self.remove_after(garbage, Duration::ZERO);
+    }
 }
 
 /// Applies retention to a replica's local segments.
-pub fn retain(replica: &Arc<Partition>) {
+pub fn retain(remover: &FileRemover, replica: &Arc<Partition>) {
     // If the partition uses object storage, do not apply time or size retention here, because that could
     // delete a segment before it is uploaded. Delete only the segments below the log start offset (safety
     // rule 18).
@@ -59,7 +64,7 @@ pub fn retain(replica: &Arc<Partition>) {
     match done {
         Some(Ok(garbage)) if garbage.segments() > 0 => {
             info!(partition = %replica.name(), segments = garbage.segments(), "deleting segments beyond retention");
-            remove_after(garbage, replica.config().log.file_delete_delay);
+            remover.remove_after(garbage, replica.config().log.file_delete_delay);
             replica.note_change();
         }
         Some(Err(error)) => warn!(partition = %replica.name(), %error, "retention failed"),

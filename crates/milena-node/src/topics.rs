@@ -109,7 +109,7 @@ fn check_partitions(partitions: i32) -> Result<(), Refusal> {
 /// # Errors
 /// INVALID_CONFIG, with a message that says how to fix the config.
 pub fn check_tier_settings(node: &Node, before: Option<&Config>, wanted: &Config) -> Result<(), Refusal> {
-    milena_config::check_tier_settings(&node.config(), before, wanted, node.object_storage.get().is_some())
+    milena_config::check_tier_settings(&node.config(), before, wanted, node.has_bucket())
         .map_err(|message| Refusal::new(ResponseError::InvalidConfig, message))
 }
 

@@ -42,11 +42,11 @@ pub use routing::{can_wait_for_bucket, detect_backlog, ingress_in_zone, route};
 pub async fn run(peers: Arc<Peers>) {
     let node = &peers.node;
     let with_bucket = async {
-        let Some(storage) = node.object_storage.get() else { return };
+        let Some(bucket) = node.bucket.get() else { return };
         tokio::join!(
             fallback::recover(node),
             node.transport.cache.expire(),
-            cleanup::delete_old_objects(node, &storage.bucket),
+            cleanup::delete_old_objects(node, bucket),
             true_leaders::share(&peers),
         );
     };

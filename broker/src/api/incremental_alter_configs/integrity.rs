@@ -57,7 +57,7 @@ pub async fn start(call: &Call, topic: &str, command: &str, validate_only: bool)
     } else {
         for replica in view.hosted.topic(id).into_iter().flat_map(|hosted| hosted.open.values()) {
             if command == "compare" {
-                crate::scrub::request_comparison(replica);
+                crate::scrub::request_comparison(&call.node, replica);
                 continue;
             }
             let requested = aside(true, || replica.with_log(Log::request_verification)).transpose();

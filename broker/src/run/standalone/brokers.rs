@@ -57,8 +57,8 @@ pub async fn start_all(
         broker.node.set_epoch(epoch);
         broker.logins.mechanisms.get_or_init(|| cli.mechanisms.clone());
         announce_schemas(&broker, cli);
-        let sibling = starting.first().map(|(first, ..)| &*first.node);
-        milena_archive_io::open_with_sibling(&broker.node, &cli.archive, None, sibling).await?;
+        let sibling = starting.first().map(|(first, ..)| &*first.archiver);
+        milena_archive_io::open(&broker.archiver, &cli.archive, None, sibling).await?;
         starting.push((broker, started, ports, internal));
     }
     let decided = match (adopted, starting.first()) {

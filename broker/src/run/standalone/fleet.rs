@@ -179,9 +179,8 @@ impl Fleet {
         if let Err(error) = self.standalone.decide() {
             warn!(%error, "cannot update partition states; retrying at the next change");
         }
-        let sibling = self.running.values().next().map(|running| running.broker().node.clone());
-        milena_archive_io::open_with_sibling(&broker.node, &self.cli.archive, None, sibling.as_deref())
-            .await?;
+        let sibling = self.running.values().next().map(|running| running.broker().archiver.clone());
+        milena_archive_io::open(&broker.archiver, &self.cli.archive, None, sibling.as_deref()).await?;
         let running = Running::start(broker, started, vec![listener], internal).await;
         self.running.insert(id, running);
         self.stopped.retain(|stopped| *stopped != id);
@@ -212,8 +211,8 @@ impl Fleet {
     /// Stops all brokers cleanly.
     pub async fn stop_all(self) {
         join_all(self.running.values().map(|one| forwarding::flush(&one.broker().node))).await;
-        let brokers: Vec<_> = self.running.values().map(|one| one.broker().archive_services()).collect();
-        join_all(brokers.iter().map(milena_archive_io::write_final_restore_point)).await;
+        let archivers = self.running.values().map(|one| &*one.broker().archiver);
+        join_all(archivers.map(milena_archive_io::write_final_restore_point)).await;
         join_all(self.running.into_values().map(stop_broker)).await;
     }
 }

@@ -12,7 +12,10 @@ use milena_archive::tier::{Archive, ArchivedLog, Keeper, LocalLog, Policy, TierE
 use milena_config::{BrokerConfig, TopicConfig};
 use milena_control::cluster::{ClusterImage, OBJECT_STORAGE};
 use milena_crds::partition::PartitionKey;
-use milena_node::{node::Node, retention};
+use milena_node::{
+    node::Node,
+    retention::{self, FileRemover},
+};
 use milena_replicas::{Partition, ReplicaScanner, clock};
 use milena_storage::{TierConfig, clock::trusted_now_ms};
 use tokio::{
@@ -75,7 +78,7 @@ struct WatchedReplica {
 }
 
 /// Periodically checks this broker's replicas, and starts or stops their tiering tasks. Never returns.
-pub(super) async fn run(node: &Arc<Node>, storage: &Storage, archive: &Arc<Archive>) {
+pub(super) async fn run(node: &Arc<Node>, storage: &Arc<Storage>, archive: &Arc<Archive>) {
     let mut all: HashMap<PartitionKey, WatchedReplica> = HashMap::new();
     let (mut views, mut ticks) = (node.view_changes(), interval(TICK));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -107,7 +110,7 @@ pub(super) async fn run(node: &Arc<Node>, storage: &Storage, archive: &Arc<Archi
         block_in_place(|| match is_tick {
             true => scanner.scan(&node.view(), Instant::now(), |replica| {
                 let watched = follow_replica(node, storage, &mut all, replica)?;
-                watched.maintain(&config, checks_retention, postpones_rolls);
+                watched.maintain(&node.remover, &config, checks_retention, postpones_rolls);
                 watched.roll_deadline(&config, postpones_rolls)
             }),
             false => follow_view(node, storage, &mut all),
@@ -153,7 +156,7 @@ fn retention_check_interval(config: &BrokerConfig) -> Duration {
     config.remote_task_interval.min(config.retention_check)
 }
 
-fn follow_view(node: &Arc<Node>, storage: &Storage, all: &mut HashMap<PartitionKey, WatchedReplica>) {
+fn follow_view(node: &Arc<Node>, storage: &Arc<Storage>, all: &mut HashMap<PartitionKey, WatchedReplica>) {
     let view = node.view();
     all.retain(|key, watched| {
         let hosted = view.hosted.partition(key.topic_id, key.partition);
@@ -167,7 +170,7 @@ fn follow_view(node: &Arc<Node>, storage: &Storage, all: &mut HashMap<PartitionK
 /// Starts or stops a replica's tiering task. Returns `None` if the replica does not use the bucket.
 fn follow_replica<'a>(
     node: &Arc<Node>,
-    storage: &Storage,
+    storage: &Arc<Storage>,
     all: &'a mut HashMap<PartitionKey, WatchedReplica>,
     replica: &Arc<Partition>,
 ) -> Option<&'a mut WatchedReplica> {
@@ -188,7 +191,7 @@ fn follow_replica<'a>(
         true => all.entry(key).or_insert_with(|| WatchedReplica::new(replica, archived)),
         false => all.get_mut(&key)?,
     };
-    watched.follow_leadership(node);
+    watched.follow_leadership(node, storage);
     Some(watched)
 }
 
@@ -205,7 +208,7 @@ impl WatchedReplica {
         }
     }
 
-    fn follow_leadership(&mut self, node: &Arc<Node>) {
+    fn follow_leadership(&mut self, node: &Arc<Node>, storage: &Arc<Storage>) {
         let epoch = self.replica.is_leader().then(|| self.replica.state().leader_epoch);
         if epoch == self.keeper.as_ref().map(|(epoch, _)| *epoch) {
             return;
@@ -213,7 +216,13 @@ impl WatchedReplica {
         self.keeper = None;
         match epoch {
             Some(epoch) => {
-                let kept = tier_partition(node.clone(), self.replica.clone(), self.archived.clone(), epoch);
+                let kept = tier_partition(
+                    node.clone(),
+                    storage.clone(),
+                    self.replica.clone(),
+                    self.archived.clone(),
+                    epoch,
+                );
                 self.keeper = Some((epoch, Task(milena_archive::threads::spawn(kept))));
             }
             None => self.archived.forget(),
@@ -222,7 +231,13 @@ impl WatchedReplica {
 
     /// Rolls the active segment if it is due, deletes segments below the log start offset, and wakes the
     /// partition's tiering task if there is something to upload or the config changed.
-    fn maintain(&mut self, broker: &BrokerConfig, checks_retention: bool, postpones_rolls: bool) {
+    fn maintain(
+        &mut self,
+        remover: &FileRemover,
+        broker: &BrokerConfig,
+        checks_retention: bool,
+        postpones_rolls: bool,
+    ) {
         let (replica, config) = (self.replica.clone(), self.replica.config());
         if !Arc::ptr_eq(&std::mem::replace(&mut self.config, config.clone()), &config) {
             self.archived.wake_keeper();
@@ -233,7 +248,7 @@ impl WatchedReplica {
         self.seal_idle_segment(broker, checks_retention, postpones_rolls);
         let reader = replica.reader();
         if reader.has_segment_below_start() {
-            retention::retain(&replica);
+            retention::retain(remover, &replica);
         }
         let base_offset = reader.active_segment().base_offset;
         let sealed = (base_offset, base_offset <= reader.last_stable_offset(replica.high_watermark()));
@@ -294,6 +309,7 @@ impl WatchedReplica {
 /// in `leader_epoch`.
 async fn tier_partition(
     node: Arc<Node>,
+    storage: Arc<Storage>,
     replica: Arc<Partition>,
     archived: Arc<ArchivedLog>,
     leader_epoch: i32,
@@ -303,7 +319,7 @@ async fn tier_partition(
     let mut changed_waits = INTERRUPTED_RETRY_WAITS.build();
     loop {
         // The future is boxed, so that an idle partition uses little memory.
-        let round = Box::pin(async { keeper.run_round(&policy(&node, &replica)).await }).await;
+        let round = Box::pin(async { keeper.run_round(&policy(&node, &storage, &replica)).await }).await;
         match round {
             Ok(has_more) => {
                 changed_waits = INTERRUPTED_RETRY_WAITS.build();
@@ -320,7 +336,7 @@ async fn tier_partition(
             }
             Err(TierError::Changed) => sleep(changed_waits.next().unwrap_or_default()).await,
             Err(error) => {
-                if replica.is_held() && has_nothing_to_recover(&node, &replica, &error) {
+                if replica.is_held() && has_nothing_to_recover(&storage, &replica, &error) {
                     block_in_place(|| LocalLog::note_start_known(&*replica, leader_epoch));
                 }
                 let partition = replica.name();
@@ -344,14 +360,13 @@ async fn tier_partition(
 }
 
 /// Returns whether a held leader need not wait for a bucket that it cannot use (safety rule 20).
-fn has_nothing_to_recover(node: &Node, replica: &Partition, error: &TierError) -> bool {
+fn has_nothing_to_recover(storage: &Storage, replica: &Partition, error: &TierError) -> bool {
     let is_restored = replica.archived().is_some_and(|archived| archived.has_origin());
-    let is_clone =
-        replica.reader().log_end_offset() > 0 && Storage::of(node).is_some_and(Storage::has_other_owner);
+    let is_clone = replica.reader().log_end_offset() > 0 && storage.has_other_owner();
     is_clone || (matches!(error, TierError::Bucket(_)) && !replica.is_backed_up() && !is_restored)
 }
 
-fn policy(node: &Node, replica: &Partition) -> Policy {
+fn policy(node: &Node, storage: &Storage, replica: &Partition) -> Policy {
     let (broker, topic) = (node.config(), replica.config());
     // When disk space is low, upload segments and delete their local copies without delay, so that the broker
     // does not have to reject new records.
@@ -360,10 +375,9 @@ fn policy(node: &Node, replica: &Partition) -> Policy {
     // Suspend retention and compaction while the cluster is being restored from a bucket, because the topic
     // may not have its config yet. Also suspend retention for a mirrored topic, because the source cluster's
     // retention decides which records it keeps.
-    let is_restoring = Storage::of(node).is_some_and(|storage| storage.is_restoring());
+    let is_restoring = storage.is_restoring();
     // Whatever has just deleted objects may delete their replacements too.
-    let keeps_local =
-        !is_short_of_room && Storage::of(node).and_then(Storage::recently_missing_object).is_some();
+    let keeps_local = !is_short_of_room && storage.recently_missing_object().is_some();
     let mut log = topic.log.clone();
     log.cleanup_delete &= !is_restoring && !replica.is_mirrored();
     log.cleanup_compact &= !is_restoring;
@@ -373,7 +387,7 @@ fn policy(node: &Node, replica: &Partition) -> Policy {
         all_read_bucket: node.view().image.features().level(OBJECT_STORAGE) > 0 && !keeps_local,
         delete_delay_ms: broker.remote_delete_delay_ms,
         moments_ms: broker.backup_retention_ms,
-        copies_borrowed: Storage::of(node).is_some_and(|storage| storage.is_restored()),
+        copies_borrowed: storage.is_restored(),
         cleaner: (broker.cleaner_enabled && broker.cleaner_threads > 0)
             .then(|| retention::cleaner_limits(&broker)),
         now_ms: trusted_now_ms(clock::now_ms()),

@@ -11,6 +11,7 @@ use milena_node::node::Node;
 use milena_replicas::{Partition, ReplicaScanner};
 
 use super::{archive, state::describe_failure};
+use crate::Archiver;
 
 /// The tiered storage status of the partitions that this broker leads.
 #[derive(Debug, Default)]
@@ -114,19 +115,19 @@ pub fn status(node: &Node) -> Status {
 }
 
 /// Returns the metrics in the Prometheus text format. The names follow Kafka's `BrokerTopicMetrics`.
-pub fn metrics_text(node: &Node) -> String {
-    let (status, mut text) = (status(node), String::new());
+pub fn metrics_text(broker: &Archiver) -> String {
+    let (status, mut text) = (status(&broker.node), String::new());
     let mut show = |name: &str, help: &str, (kind, suffix): (&str, &str), value: u64| {
         let _ = writeln!(
             text,
             "# HELP milena_{name} {help}.\n# TYPE milena_{name} {kind}\nmilena_{name}{suffix} {value}"
         );
     };
-    if archive(node).is_some() || status.unavailable > 0 {
+    if archive(broker).is_some() || status.unavailable > 0 {
         let help = "Partitions led by this broker whose records in the bucket are unavailable";
         show("remote_unavailable_partitions", help, ("gauge", ""), status.unavailable);
     }
-    let Some(archive) = archive(node) else { return text };
+    let Some(archive) = archive(broker) else { return text };
     for (name, help, value) in [
         (
             "remote_copy_lag_bytes",

@@ -20,7 +20,7 @@ use tokio::time::{sleep, timeout};
 use tracing::{error, info, warn};
 
 use super::archive;
-use crate::{RETRY_DELAYS, Storage, claim};
+use crate::{Archiver, RETRY_DELAYS, claim};
 
 /// Interval between checks for partitions whose tiered storage state has to be written to the control plane.
 const INTERVAL: Duration = Duration::from_millis(500);
@@ -33,8 +33,8 @@ pub(crate) const DISCARD_STEPS: &str = "give up each topic's tiered records by t
 
 /// Records in the control plane whether each partition that this broker leads has records in the bucket. Runs
 /// until the task is dropped.
-pub(super) async fn run(node: &Node) {
-    let archive = archive(node);
+pub(super) async fn run(broker: &Archiver) {
+    let (node, archive) = (&*broker.node, archive(broker));
     if archive.is_none() && !claim::has_had_bucket(node) {
         until_any_remote_state(node).await;
     }
@@ -138,8 +138,8 @@ pub(super) fn describe_failure(replica: &Partition) -> Option<String> {
 
 /// Returns the error that keeps a partition's leader from using its tiered records, if any. The error may be
 /// specific to the partition or affect the whole bucket.
-pub fn remote_failure(node: &Node, replica: &Partition) -> Option<String> {
-    let storage = Storage::of(node).filter(|_| replica.is_leader() && replica.may_have_remote_records());
+pub fn remote_failure(broker: &Archiver, replica: &Partition) -> Option<String> {
+    let storage = broker.storage().filter(|_| replica.is_leader() && replica.may_have_remote_records());
     let obstacle = || Some(storage?.obstacle.lock().clone()?.1);
     // A fenced partition's own error may suggest a takeover although only the API server is unavailable.
     let fenced = storage.and_then(|storage| storage.ownership.fenced()).and_then(|_| obstacle());

@@ -61,7 +61,6 @@ enum Meter {
 
 /// One quota of a client, and its usage.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct ClientQuota {
     quota: Quota,
     limit: f64,

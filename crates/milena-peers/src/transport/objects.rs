@@ -183,5 +183,5 @@ pub(super) async fn download(node: &Node, object: TransportObject) -> Result<Byt
 }
 
 fn bucket(node: &Node) -> Result<&Bucket, TransportError> {
-    node.object_storage.get().map(|storage| &storage.bucket).ok_or(TransportError::FallenBack)
+    node.bucket.get().ok_or(TransportError::FallenBack)
 }

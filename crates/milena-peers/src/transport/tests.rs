@@ -1,20 +1,16 @@
 use std::{collections::HashSet, time::Duration};
 
 use bytes::Bytes;
-use futures::{
-    FutureExt as _,
-    future::{BoxFuture, join_all},
-};
+use futures::{FutureExt as _, future::join_all};
 use milena_archive::bucket::{Bucket, Faults};
 use milena_control::cluster::{BrokerInfo, ClusterImage};
 use milena_node::{
     memory::Budgets,
-    node::{Node, ObjectStorage, OriginTopic, StorageHandle},
+    node::Node,
     testing,
     transport_state::{BatchResult, ForwardedRequest, ProducerSession, Route, TransportState, cache::Cache},
 };
 use milena_protocol::ProduceRequest;
-use milena_reasons::BrokerCondition;
 use milena_records::BatchBuilder;
 use milena_replicas::{Acks, Append, ProduceVersion, TransportObject, testing::leads_in};
 use milena_standalone::testing::cluster;
@@ -29,34 +25,10 @@ use super::{
 
 const FIRST_BYTES: [Span; 1] = [Span { position: 0, len: 3 }];
 
-struct NoArchive;
-
-impl ObjectStorage for NoArchive {
-    fn is_restoring(&self) -> bool {
-        false
-    }
-
-    fn condition(&self) -> Option<BrokerCondition> {
-        None
-    }
-
-    fn origin_of(&self, _: &str, _: Uuid) -> Option<OriginTopic> {
-        None
-    }
-
-    fn is_copy(&self) -> bool {
-        false
-    }
-
-    fn delete_copy(&self) -> BoxFuture<'_, ()> {
-        Box::pin(async {})
-    }
-}
-
 fn node_with_bucket() -> (Arc<Node>, Bucket, Faults, TempDir) {
     let (folder, (bucket, faults)) = (tempfile::tempdir().unwrap(), Bucket::faulty(0, 0));
     let node = crate::testing::peers(cluster(folder.path()), folder.path()).node.clone();
-    node.object_storage.get_or_init(|| Arc::new(StorageHandle::new(bucket.clone(), NoArchive)));
+    node.bucket.get_or_init(|| bucket.clone());
     (node, bucket, faults, folder)
 }
 

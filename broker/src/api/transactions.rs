@@ -281,8 +281,7 @@ pub async fn end(
         generation: if has_epoch { Generation::EpochPerTransaction } else { Generation::First },
         new_id: new_producer_id(),
     };
-    let proxied =
-        mirrors.relay.end_on_connection(call.head.api_version, &request, producer_connection(call)).await;
+    let proxied = mirrors.relay.end(call.head.api_version, &request, producer_connection(call)).await;
     if matches!(proxied, Err(NotProxied::Failed(_))) {
         // The proxy rejects a delayed request, but cannot close its connection.
         _ = coordinators

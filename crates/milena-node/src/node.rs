@@ -134,7 +134,7 @@ impl Node {
             request_memory: memory::budgets().request_pool(),
             connected: Arc::default(),
             authorizer: Authorizer::new(audit_log.clone()),
-            rates: QuotaBuckets::with_metrics(&metrics),
+            rates: QuotaBuckets::new(&metrics),
             metrics,
             trail: audit_log,
             control,

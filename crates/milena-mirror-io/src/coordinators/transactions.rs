@@ -307,13 +307,9 @@ impl CoordinatorProxy {
     }
 
     /// Proxies EndTxn. Returns the producer's next id and epoch, if the source bumped the epoch.
-    pub async fn end(&self, version: i16, request: &End) -> Result<Option<Producer>, NotProxied> {
-        self.end_on_connection(version, request, None).await
-    }
-
-    /// Works like [`Self::end`], but fails if the transaction uses a newer connection than `connection`
-    /// (safety rule 27).
-    pub async fn end_on_connection(
+    ///
+    /// Fails if the transaction uses a newer connection than `connection` (safety rule 27).
+    pub async fn end(
         &self,
         version: i16,
         request: &End,

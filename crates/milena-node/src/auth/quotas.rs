@@ -87,21 +87,15 @@ struct ClientQuotas {
 }
 
 impl QuotaBuckets {
-    /// Creates an empty set of meters. Throttle time is added to `throttled_seconds`.
-    pub fn new(throttled_seconds: Counter<f64, AtomicU64>) -> QuotaBuckets {
+    /// Creates an empty set of meters. Throttle time is reported in total and by client.
+    pub fn new(metrics: &Metrics) -> QuotaBuckets {
         QuotaBuckets {
             begun: Instant::now(),
             shared: Mutex::default(),
             keys: RandomState::new(),
-            throttled_seconds,
-            throttled_clients: Arc::default(),
+            throttled_seconds: metrics.throttled_seconds.clone(),
+            throttled_clients: metrics.throttled_clients.clone(),
         }
-    }
-
-    /// Creates an empty set of meters that reports throttle time in total and by client.
-    pub(crate) fn with_metrics(metrics: &Metrics) -> QuotaBuckets {
-        let throttled_clients = metrics.throttled_clients.clone();
-        QuotaBuckets { throttled_clients, ..QuotaBuckets::new(metrics.throttled_seconds.clone()) }
     }
 
     /// Returns a quota with the limit of `own`, for the requests that this broker serves in place of `leader`.
@@ -315,7 +309,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn usage_outlasts_reconnects_and_limit_changes() {
         for (quota, burst) in [(Quota::ProducerByteRate, 10), (Quota::ControllerMutationRate, 11)] {
-            let rates = QuotaBuckets::new(Counter::default());
+            let rates = QuotaBuckets::new(&Metrics::new(std::iter::empty()));
             assert_eq!(rates.open(quota, 100.0, 0).record(30_000.0), (300 - burst) * SECOND);
             (1..1000).for_each(|key| drop(rates.open(quota, 100.0, key)));
             assert!(rates.shared.lock().by_key.len() <= 64);
@@ -327,7 +321,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn consumer_waits_no_longer_than_its_usage_counts() {
-        let quota = QuotaBuckets::new(Counter::default()).open(Quota::ConsumerByteRate, 100.0, 0);
+        let quota =
+            QuotaBuckets::new(&Metrics::new(std::iter::empty())).open(Quota::ConsumerByteRate, 100.0, 0);
         assert_eq!(quota.record(1000.0), Duration::ZERO);
         for delay in [10, 1, 0] {
             assert_eq!(quota.delay_before(5000.0), delay * SECOND);
@@ -337,7 +332,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn unused_meters_are_bounded() {
-        let rates = QuotaBuckets::new(Counter::default());
+        let rates = QuotaBuckets::new(&Metrics::new(std::iter::empty()));
         let open = |key| rates.open(Quota::ControllerMutationRate, 100.0, key);
         let in_use = open(0);
         for key in 1..100_000 {

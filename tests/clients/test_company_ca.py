@@ -279,6 +279,7 @@ def test_upgrade_and_rollback_keep_the_ca_and_never_trust_its_root(cluster, root
     cluster.run_operator()
     cluster.wait_for_advice("kc/demo", "your CA is missing")
     write_ca(cluster, first.secret)
+    cluster.wait_for_advice("kc/demo", "your CA is missing", present=False)
     until(lambda: connects(cluster, {**old, "ca.crt": root.pem}), "the chain")
     write_ca(cluster, second.secret)
     wait_for_ca(cluster, second.pem)

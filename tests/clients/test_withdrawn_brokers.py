@@ -112,8 +112,14 @@ def test_broker_that_returns_without_operator_replicates_but_gets_no_clients(dem
     demo.run_operator()
     wait_for_routes(demo, BROKERS)
     until(lambda: advertised(demo) == BROKERS and read_replica(demo) == 0, "clients for broker 0", every=0.5)
-    demo.kubectl("annotate", "kt/orders", "milena.dev/elect-leaders=preferred:0,preferred:1,preferred:2")
-    until(lambda: {one["LeaderId"] for one in partitions(demo)} == BROKERS, "broker 0 to lead", every=0.5)
+
+    def all_lead():
+        # Repeat the request, because it fails until the new operator has seen that broker 0 is up.
+        elect = "milena.dev/elect-leaders=preferred:0,preferred:1,preferred:2"
+        demo.kubectl("annotate", "--overwrite", "kt/orders", elect)
+        return {one["LeaderId"] for one in partitions(demo)} == BROKERS
+
+    until(all_lead, "broker 0 to lead", every=0.5)
 
 
 def test_all_brokers_are_never_withdrawn(demo):

@@ -37,13 +37,17 @@ class Cluster:
         # The kubeconfig of the operator and the brokers.
         self.kubeconfig = plane.admin
 
-    def install(self, brokers, hosts):
-        """Starts the control plane and the operator, and creates the KafkaCluster."""
+    def install_definitions(self, chart=REPOSITORY / "charts/milena"):
+        """Starts the control plane, and creates the CRDs and the namespace."""
         self.plane.start()
-        for definition in (REPOSITORY / "charts/milena/files/crds").glob("*.yaml"):
+        for definition in (chart / "files/crds").glob("*.yaml"):
             self.plane.apply(definition.read_text())
         self.plane.kubectl("create", "namespace", NAMESPACE)
         self.plane.kubectl("wait", "--for=condition=Established", "crd", "--all")
+
+    def install(self, brokers, hosts):
+        """Starts the control plane and the operator, and creates the KafkaCluster."""
+        self.install_definitions()
         addresses = [{"broker": number, "advertisedHost": host} for number, host in enumerate(hosts)]
         listener = {"name": "apps", "port": self.port, "configuration": {"brokers": addresses}}
         self.apply("KafkaCluster", "demo", brokers=brokers, storage={"size": "1Gi"}, listeners=[listener])

@@ -144,6 +144,11 @@ class Queue:
 
 def records(data):
     """Parses uncompressed batches into the offset, value and headers of each record."""
+    return ((offset, value, headers) for offset, _, value, headers in keyed_records(data))
+
+
+def keyed_records(data):
+    """Parses uncompressed batches into the offset, key, value and headers of each record."""
     at = 0
 
     def number():
@@ -166,8 +171,8 @@ def records(data):
         for _ in range(count):
             number()
             at += 1
-            _, delta, _, value = number(), number(), field(), field()
-            yield base + delta, value, [(field().decode(), field().decode()) for _ in range(number())]
+            _, delta, key, value = number(), number(), field(), field()
+            yield base + delta, key, value, [(field().decode(), field().decode()) for _ in range(number())]
 
 
 class Member:

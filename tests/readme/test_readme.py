@@ -79,7 +79,6 @@ ELSEWHERE = {
     "kubectl apply -f examples/iceberg/connect.yaml": "tests/cluster/test_iceberg.py",
     "from pyiceberg.catalog": "tests/cluster/test_iceberg.py",
     "kubectl exec demo-0 -- milena backup list": "tests/clients/test_backups.py, outside a pod",
-    "kubectl exec demo-0 -- milena backup downgrade": "tests/clients/test_long_history.py, outside a pod",
     "kubectl wait mkc/demo --for=condition=ObjectStorage": "nothing: it needs a bucket",
     "(umask 077 && milena backup secrets": "tests/cluster/test_bucket_restore.py",
     "kubectl create namespace kafka": "tests/cluster/test_production.py",

@@ -12,7 +12,6 @@ mod startup_config;
 mod store;
 #[cfg(feature = "testing")]
 pub mod testing;
-mod text;
 mod yaml;
 
 use std::{

@@ -134,14 +134,21 @@ impl ObjectFiles {
         let (mut files, orphans) = (Vec::new(), self.orphaned_copies(kind));
         for path in list(&self.root.join(kind))? {
             let name = path.file_stem().and_then(OsStr::to_str).unwrap_or_default().to_owned();
-            let text = read(&path)?;
+            let mut saved_path = self.saved_path(kind, &name);
+            let text = read(&path).map_err(|mut error| {
+                if let FileError::Content { reason, .. } = &mut error
+                    && read(&saved_path).is_ok_and(|saved| saved.is_intact())
+                {
+                    *reason = format!("{reason}. The previous version is in {}", saved_path.display());
+                }
+                error
+            })?;
             let is_verified =
                 text.checksum.is_some() && (text.is_intact() || text.undo_formatting().is_some());
             if let Some(original) = original_of_copy(&path, kind, &name, &text, is_verified) {
                 warn!(path = %path.display(), original = %original.display(), "ignoring a copy of another file");
                 continue;
             }
-            let mut saved_path = self.saved_path(kind, &name);
             // Compare a renamed file with the copy under its old name.
             if !is_verified
                 && !saved_path.exists()

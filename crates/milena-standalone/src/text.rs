@@ -1,1 +1,0 @@
-//! Unused: text is decoded by `milena_text`.

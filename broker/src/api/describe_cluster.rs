@@ -9,11 +9,11 @@ use kafka_protocol::{
     },
     protocol::StrBytes,
 };
-use milena_admin::{CONDITIONS_TAG, ELECTIONS_TAG, HOLDS_TAG};
 use milena_archive_io::Archiver;
 use milena_auth::acl::AclOperation;
 use milena_coordinators_io::Coordinators;
 use milena_peers::Peers;
+use milena_protocol::tags::{CONDITIONS_TAG, ELECTIONS_TAG, HOLDS_TAG};
 use milena_reasons::BrokerCondition;
 use serde::Serialize;
 

@@ -15,8 +15,9 @@ use milena_coordinators::{
     groups::consumer::name_filter,
     transactions::{Error, State, Transaction},
 };
-use milena_coordinators_io::{Coordinators, OUTCOMES_TAG, handle_outcomes_request};
+use milena_coordinators_io::{Coordinators, handle_outcomes_request};
 use milena_mirror_io::Mirrors;
+use milena_protocol::tags::OUTCOMES_TAG;
 use milena_replicas::clock;
 
 use super::{Call, memory::ENTRY_BYTES, strings::text};

@@ -12,7 +12,7 @@ use milena_auth::acl::{AclOperation, AclResourceType};
 use milena_net::{Limits, Peer, QueuedResponse};
 use milena_node::memory;
 use milena_peers::Peers;
-use milena_protocol::FetchResponseData;
+use milena_protocol::{FetchResponseData, tags::VERIFIED_FETCH_TAG};
 use milena_replicas::{Fetched, MOST_IN_MEMORY, Reach};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
@@ -182,7 +182,7 @@ fn fetch_params(call: &Call, request: &FetchRequest, quota: Option<&FetchQuota<'
     let nearby =
         any_replica.then(|| Nearby::of(&call.node, &call.requester.peer, &request.rack_id)).flatten();
     let permissions = call.permissions.clone();
-    let verifies = request.unknown_tagged_fields.contains_key(&milena_admin::VERIFIED_FETCH_TAG);
+    let verifies = request.unknown_tagged_fields.contains_key(&VERIFIED_FETCH_TAG);
     let empty_batches = if verifies || may_be_mirror(call.peer()) {
         EmptyBatches::All
     } else if may_be_kafka_go(call.head.api_version, request) {

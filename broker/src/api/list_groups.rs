@@ -6,8 +6,9 @@ use kafka_protocol::{
 };
 use milena_auth::acl::{AclOperation, AclResourceType};
 use milena_coordinators::groups::GroupListing;
-use milena_coordinators_io::{Coordinators, REWIND_TAG, handle_rewind_request};
+use milena_coordinators_io::{Coordinators, handle_rewind_request};
 use milena_mirror_io::Mirrors;
+use milena_protocol::tags::REWIND_TAG;
 
 use super::{Call, strings::text};
 

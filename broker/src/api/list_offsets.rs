@@ -17,12 +17,12 @@ use kafka_protocol::{
         list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse},
     },
 };
-use milena_admin::REMOTE_FAILURE_TAG;
 use milena_auth::acl::{AclOperation, AclResourceType};
 use milena_control::cluster::Topic;
 use milena_protocol::{
     client::{EARLIEST, LATEST},
     legacy::max_num_offsets,
+    tags::REMOTE_FAILURE_TAG,
 };
 use milena_replicas::{FoundOffset, Partition, PartitionError, Reach, View};
 

@@ -8,7 +8,6 @@ use kafka_protocol::{
         offset_commit_response::{OffsetCommitResponsePartition, OffsetCommitResponseTopic},
     },
 };
-use milena_admin::{FORCED_RESET_TAG, RESET_TAG};
 use milena_auth::acl::{AclOperation, AclResourceType};
 use milena_control::cluster::ClusterImage;
 use milena_coordinators::groups::{
@@ -17,6 +16,7 @@ use milena_coordinators::groups::{
 };
 use milena_coordinators_io::{Codes, Coordinators};
 use milena_mirror_io::{Mirrors, coordinators::NotProxied};
+use milena_protocol::tags::{FORCED_RESET_TAG, RESET_TAG};
 use milena_replicas::View;
 use uuid::Uuid;
 

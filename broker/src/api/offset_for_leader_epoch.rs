@@ -12,14 +12,13 @@ use kafka_protocol::{
 };
 use milena_auth::acl::{AclOperation, AclResourceType};
 use milena_peers::Peers;
+use milena_protocol::tags::BATCH_HEADER_TAG;
 use milena_replicas::{PartitionError, View};
 
 use super::{Call, ingress::ForLeaders};
 
 /// The version that brokers send to each other.
 pub(super) const PROXIED_VERSION: i16 = 4;
-/// Tagged field of a partition in which its leader sends the header of a producer's batch.
-pub(super) const BATCH_HEADER_TAG: i32 = 0x4d81;
 /// The response to [`BATCH_HEADER_TAG`] if the batch overtakes a batch that failed at this broker.
 pub(super) const OVERTAKES: ResponseError = ResponseError::OutOfOrderSequenceNumber;
 

@@ -22,9 +22,10 @@ use milena_coordinators::transactions::{Add, End, Error, Generation, Producer, T
 use milena_coordinators_io::{Coordinators, OFFSETS_TOPIC, TransactionCoordinator, new_producer_id};
 use milena_mirror_io::{
     Mirrors,
-    coordinators::{ANCHOR_TAG, NotProxied, proxied_response},
+    coordinators::{NotProxied, proxied_response},
 };
 use milena_node::{memory::ClientState, topics};
+use milena_protocol::tags::ANCHOR_TAG;
 
 use super::Call;
 

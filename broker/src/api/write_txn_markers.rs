@@ -13,13 +13,12 @@ use kafka_protocol::{
         },
     },
 };
-use milena_admin::ONLY_HANGING_TAG;
 use milena_auth::acl::{AclOperation, AclResourceType, CLUSTER_NAME};
 use milena_coordinators::transactions::{Marker, Producer, Topics};
 use milena_coordinators_io::{
-    Codes, Coordinators, RECEIPTS_TAG, REPEATED_TAG, write_coordinator_markers, write_markers,
-    write_repeated_markers,
+    Codes, Coordinators, write_coordinator_markers, write_markers, write_repeated_markers,
 };
+use milena_protocol::tags::{ONLY_HANGING_TAG, RECEIPTS_TAG, REPEATED_TAG};
 
 use super::Call;
 

@@ -19,7 +19,7 @@ use kafka_protocol::{
     },
     protocol::StrBytes,
 };
-use milena_admin::CONDITIONS_TAG;
+use milena_protocol::tags::CONDITIONS_TAG;
 use milena_test_support::{
     platform::uses_fallbacks,
     skip::skip_without,

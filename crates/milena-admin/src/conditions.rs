@@ -5,14 +5,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::join_all;
 use kafka_protocol::messages::{DescribeClusterRequest, DescribeClusterResponse};
+use milena_protocol::tags::CONDITIONS_TAG;
 use milena_reasons::BrokerCondition;
 use tokio::time::timeout;
 
 use crate::{Cluster, Error};
 
-/// Tagged field of DescribeCluster. If a request has this field, a Milena broker responds with its problems
-/// ([`BrokerCondition`]) as a JSON array in the same field. Apache Kafka ignores the field.
-pub const CONDITIONS_TAG: i32 = 0x4d01;
 /// Time to wait for each broker, so that an unreachable broker does not hold up the report.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(5);
 

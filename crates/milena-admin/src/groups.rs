@@ -15,11 +15,11 @@ mod waiting;
 mod watch;
 
 pub use details::{AssignedPartitions, GroupDetails, Member};
-pub use forced_reset::{FORCED_RESET_TAG, ForcedReset, ResetOutcome};
+pub use forced_reset::{ForcedReset, ResetOutcome};
 pub use membership::GroupMember;
 pub use offsets_csv::{format_offsets_csv, parse_offsets_csv};
 pub use progress::{CommitCoverage, Progress};
-pub use reset::{Change, Destination, RESET_TAG};
+pub use reset::{Change, Destination};
 pub use share::{DeadLetter, DeadLetters, InFlight};
 pub use streams::{StreamsDetails, StreamsTask};
 pub use waiting::{LagSummary, PendingRecord, RecordPreview};

@@ -7,7 +7,10 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use bytes::Bytes;
 use futures::future::join_all;
 use kafka_protocol::messages::ListPartitionReassignmentsRequest;
-use milena_protocol::client::{EARLIEST, list_offsets_request, offset_at};
+use milena_protocol::{
+    client::{EARLIEST, list_offsets_request, offset_at},
+    tags::REMOTE_FAILURE_TAG,
+};
 use milena_reasons::{
     BrokerCondition, Reason,
     condition_type::{ACCEPTED, CONNECTION},
@@ -18,11 +21,6 @@ use tokio::time::timeout;
 use crate::{Cluster, ConfigResource, Error, Partition, Result, Topic, conditions::TIMEOUT};
 
 pub use groups::{UnhealthyGroup, group_unhealthy};
-
-/// Tagged field of ListOffsets. If a request has this field, Milena sets it in the response for each
-/// partition whose tiered records are unavailable. Its value is the cause as UTF-8 text. Other brokers ignore
-/// the field.
-pub const REMOTE_FAILURE_TAG: i32 = 10_000;
 
 /// The health of a cluster's partitions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]

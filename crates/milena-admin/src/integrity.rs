@@ -15,10 +15,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Cluster, ConfigResource, Error, Resource, Result};
 
-/// Tagged field of Fetch. If a request has it, Milena verifies records in closed segments before it sends them.
-/// Other brokers ignore the field.
-pub const VERIFIED_FETCH_TAG: i32 = 0x4d10;
-
 /// The verification progress and the damage of one replica.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(rename_all = "camelCase")]

@@ -63,24 +63,20 @@ pub use acls::{Acl, AclFilter, Operation, Pattern, ResourceKind};
 pub use brokers::{Broker, Overview};
 pub use clients::ConnectedClient;
 pub use cluster::{Cluster, Topics};
-pub use conditions::CONDITIONS_TAG;
 pub use config::{Config, Issuer, Properties, Sasl, Tls, jaas_options};
 pub use connection::{Connection, Pending};
 pub use dial::{Dial, Endpoint, Stream, Tcp, host_and_port};
 pub use error::{AuthenticationFailure, ConnectionFailure, Error, KafkaError, Resource, Result, Server};
 pub use groups::{
-    AssignedPartitions, Change, CommitCoverage, DeadLetter, DeadLetters, Destination, FORCED_RESET_TAG,
-    ForcedReset, Group, GroupDetails, GroupMember, GroupWatch, InFlight, LagSummary, Member, PendingRecord,
-    Progress, RESET_TAG, RecordPreview, ResetOutcome, StreamsDetails, StreamsTask, format_offsets_csv,
-    parse_offsets_csv,
+    AssignedPartitions, Change, CommitCoverage, DeadLetter, DeadLetters, Destination, ForcedReset, Group,
+    GroupDetails, GroupMember, GroupWatch, InFlight, LagSummary, Member, PendingRecord, Progress,
+    RecordPreview, ResetOutcome, StreamsDetails, StreamsTask, format_offsets_csv, parse_offsets_csv,
 };
-pub use health::{
-    Condition, Diagnosis, Health, REMOTE_FAILURE_TAG, UnhealthyGroup, UnhealthyPartition, group_unhealthy,
-};
-pub use integrity::{DamagedRange, ReplicaIntegrity, VERIFIED_FETCH_TAG};
+pub use health::{Condition, Diagnosis, Health, UnhealthyGroup, UnhealthyPartition, group_unhealthy};
+pub use integrity::{DamagedRange, ReplicaIntegrity};
 pub use log_dirs::{LogDir, Replica, TopicSize, topic_sizes};
 pub use mirrors::{Mirror, MirrorCondition, MirrorSwitch, MirroredTopic, PossiblyMissingRecords};
-pub use notices::{ELECTIONS_TAG, ElectionNotice, HOLDS_TAG};
+pub use notices::ElectionNotice;
 pub use offsets::{OffsetSpec, Offsets};
 pub use quotas::{QuotaEntity, Quotas, parse_limit};
 pub use reader::{InOrder, Query, Reader, Start};
@@ -93,6 +89,6 @@ pub use sasl::MskIam;
 pub use scan::Span;
 pub use topics::{DeleteBefore, DeletedTopic, NewTopic, Partition, PartitionDeletion, RecordDeletion, Topic};
 pub use traffic::{TrafficBy, TrafficCounts, TrafficRow, ZoneBytes};
-pub use transactions::{ONLY_HANGING_TAG, Transaction};
+pub use transactions::Transaction;
 pub use users::{Credential, ScramMechanism, User};
 pub use writer::{Delivery, NewRecord, Options, Writer, Written};

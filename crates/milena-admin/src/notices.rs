@@ -4,17 +4,12 @@
 use bytes::Bytes;
 use futures::future::join_all;
 use kafka_protocol::messages::DescribeClusterRequest;
+use milena_protocol::tags::{ELECTIONS_TAG, HOLDS_TAG};
 use milena_reasons::{BrokerCondition, Reason, condition_type::ELECTION};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use tokio::time::timeout;
 
 use crate::{Cluster, conditions::TIMEOUT};
-
-/// Tagged field of DescribeCluster for a broker's holds, in the format of [`CONDITIONS_TAG`](crate::CONDITIONS_TAG).
-/// They have their own field because a hold does not make a cluster unhealthy.
-pub const HOLDS_TAG: i32 = 0x4d48;
-/// Tagged field of DescribeCluster for a JSON array of [`ElectionNotice`]s.
-pub const ELECTIONS_TAG: i32 = 0x4d45;
 
 /// What an unclean election of one partition would keep, or what an election has lost.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

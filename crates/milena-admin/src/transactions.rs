@@ -14,16 +14,13 @@ use kafka_protocol::{
         write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic},
     },
 };
+use milena_protocol::tags::ONLY_HANGING_TAG;
 use serde::Serialize;
 
 use crate::{Cluster, Error, Resource, Result};
 
 /// The states of unfinished transactions, which block `read_committed` consumers.
 const OPEN_TRANSACTION_STATES: [&str; 3] = ["Ongoing", "PrepareCommit", "PrepareAbort"];
-
-/// Tagged field of a marker in WriteTxnMarkers. It makes Milena reject the marker with INVALID_TXN_STATE unless the
-/// transaction is hanging. Other brokers ignore the field.
-pub const ONLY_HANGING_TAG: i32 = 0x4d22;
 
 /// An open transaction.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]

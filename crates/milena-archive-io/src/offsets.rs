@@ -13,7 +13,6 @@ use kafka_protocol::{
     },
     protocol::StrBytes,
 };
-use milena_admin::RESET_TAG;
 use milena_archive::catalog::{Committed, GroupOffsets};
 use milena_coordinators::groups::{
     Response,
@@ -21,6 +20,7 @@ use milena_coordinators::groups::{
     partition_for,
 };
 use milena_coordinators_io::{OFFSETS_TOPIC, coordinator_of};
+use milena_protocol::tags::RESET_TAG;
 
 use crate::Archiver;
 

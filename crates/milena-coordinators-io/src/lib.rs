@@ -55,15 +55,12 @@ pub use hanging::{check_open_transactions, describe_hanging};
 pub use kind::{HostedMachine, KINDS, unreadable};
 pub use lag_metrics::{Lags, log_ends};
 pub use lifecycle::follow;
-pub use markers::{
-    Codes, RECEIPTS_TAG, REPEATED_TAG, write_all as write_markers, write_coordinator_markers,
-    write_repeated_markers,
-};
+pub use markers::{Codes, write_all as write_markers, write_coordinator_markers, write_repeated_markers};
 pub use membership::{Membership, join};
 pub use mirrored::PartitionRelay;
 pub use orphans::Orphans;
-pub use outcomes::{OUTCOMES_TAG, handle_outcomes_request};
-pub use rewinds::{REWIND_TAG, decode_rewind_request, handle_rewind_request, rewind_offsets};
+pub use outcomes::handle_outcomes_request;
+pub use rewinds::{decode_rewind_request, handle_rewind_request, rewind_offsets};
 use shard::Shard;
 pub use share_jobs::MAX_CONCURRENT_SHARE_REQUESTS;
 use share_state::{RequestLimits, ShareCoordinator};

@@ -20,6 +20,7 @@ use kafka_protocol::{
 use milena_control::cluster::ClusterImage;
 use milena_coordinators::transactions::{Marker, PendingMarkers, Receipt, Topics};
 use milena_peers::PeerRequestError;
+use milena_protocol::tags::{RECEIPTS_TAG, REPEATED_TAG};
 use milena_replicas::Partition;
 use tokio::time::{sleep, timeout};
 use tracing::debug;
@@ -32,10 +33,6 @@ use super::{
     shard::Shard,
 };
 
-/// Tagged field of a marker's result in WriteTxnMarkers, with the partitions' receipts, 8 bytes each.
-pub const RECEIPTS_TAG: i32 = 0x4d21;
-/// Tagged field of a marker in WriteTxnMarkers, with a coordinator epoch of 4 bytes. It selects [`write_repeated_markers`].
-pub const REPEATED_TAG: i32 = 0x4d22;
 /// Version of the WriteTxnMarkers requests that brokers send each other.
 const WRITE_TXN_MARKERS_VERSION: i16 = 1;
 /// Time limit for replicating a marker, after which the sender retries.

@@ -11,6 +11,7 @@ use futures::future::join_all;
 use kafka_protocol::messages::ListTransactionsRequest;
 use milena_control::cluster::ClusterImage;
 use milena_coordinators::transactions::{Producer, Receipt, ReceiptSearch};
+use milena_protocol::tags::OUTCOMES_TAG;
 use milena_replicas::{OpenTransaction, Partition};
 use ring::digest::{Context, SHA256};
 use serde::{Deserialize, Serialize};
@@ -20,8 +21,6 @@ use super::{
     Coordinators, TRANSACTIONS_TOPIC, TransactionCoordinator, anchors::proxying, load, shard::Shard,
 };
 
-/// Tagged field of ListTransactions between brokers, with the queries or the verdicts as JSON.
-pub const OUTCOMES_TAG: i32 = 0x4d20;
 /// Time limit for a broker's response, which may have to read its coordinators' logs.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 

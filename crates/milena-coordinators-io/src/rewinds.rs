@@ -25,7 +25,7 @@ use tracing::warn;
 
 use super::{Coordinators, KINDS, OFFSETS_TOPIC};
 use request::{CoordinatorId, Origin, RecoveredLog};
-pub use request::{REWIND_TAG, decode_rewind_request, handle_rewind_request};
+pub use request::{decode_rewind_request, handle_rewind_request};
 
 /// Name of the file with the pending rewinds, in the first log directory.
 const FILE: &str = "pending-rewinds";

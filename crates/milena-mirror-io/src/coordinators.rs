@@ -51,7 +51,6 @@ use tokio::time::{Instant, timeout};
 pub use carry::carry_transactions;
 pub use follow::follow;
 use link::CoordinatorLink;
-pub use local_offsets::ANCHOR_TAG;
 pub use offsets::InTransaction;
 
 /// Maximum time that a request waits for a cutover before it gets a retriable error. Clients time out after

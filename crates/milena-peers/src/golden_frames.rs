@@ -7,8 +7,8 @@ use kafka_protocol::messages::{
     produce_request::{PartitionProduceData, TopicProduceData},
 };
 use milena_crds::partition::Member;
-use milena_node::transport_state::{BatchResult, RequestHead, ingress::LEADER_EPOCH_TAG};
-use milena_protocol::{FramePiece, Records};
+use milena_node::transport_state::{BatchResult, RequestHead};
+use milena_protocol::{FramePiece, Records, tags::LEADER_EPOCH_TAG};
 use milena_records::Attributes;
 use milena_replicas::{BatchReference, ObjectRange, TransportObject};
 use milena_replication::{FollowerFetch, LeaderResponse, Refusal, Successor};

@@ -30,6 +30,7 @@ mod newer_versions;
 mod produce_request;
 mod produce_response;
 mod shape;
+pub mod tags;
 
 pub use api::{API_COUNT, ApiRequest, request_header_version, response_header_version, supported_versions};
 pub use codec::{

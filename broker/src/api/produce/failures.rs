@@ -12,6 +12,7 @@ use kafka_protocol::{
     messages::{OffsetForLeaderEpochRequest, offset_for_leader_epoch_request::OffsetForLeaderPartition},
 };
 use milena_peers::Peers;
+use milena_protocol::tags::BATCH_HEADER_TAG;
 use milena_records::{BatchHeader, HEADER_LEN};
 use milena_replication::PeerHealth;
 
@@ -19,7 +20,7 @@ use super::{Batch, Destination, Outcome, ProduceCall};
 use crate::api::{
     ingress::Proxied as _,
     metadata::topic_name,
-    offset_for_leader_epoch::{BATCH_HEADER_TAG, OVERTAKES, PROXIED_VERSION},
+    offset_for_leader_epoch::{OVERTAKES, PROXIED_VERSION},
 };
 
 /// Time that a replica gets to report a failure. Without a response, the batch is accepted, as in Kafka.

@@ -8,15 +8,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
+use milena_protocol::tags::FORCED_RESET_TAG;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{Change, GroupDetails, reset::commit_request};
 use crate::{Cluster, Error, Record, Resource, Result, Span};
 use outcome::{PartitionSet, Positions, pin_empty_partitions};
-
-/// Tagged field of OffsetCommit that makes the coordinator remove the group's members first. A coordinator that
-/// does not know it rejects the commit if the group has members.
-pub const FORCED_RESET_TAG: i32 = 0x4d24;
 
 const WATCH_INTERVAL: Duration = Duration::from_millis(250);
 /// Time to keep watching for late commits and members. It exceeds the default commit and heartbeat intervals.

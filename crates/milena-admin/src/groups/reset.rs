@@ -10,12 +10,10 @@ use kafka_protocol::{
     },
     protocol::StrBytes,
 };
+use milena_protocol::tags::RESET_TAG;
 use serde::Serialize;
 
 use crate::{Cluster, Error, OffsetSpec, Offsets, Resource, Result, Topic};
-
-/// Tagged field of OffsetCommit that distinguishes a reset from the late commit of a removed member.
-pub const RESET_TAG: i32 = 0x4d25;
 
 /// The target of an offset reset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

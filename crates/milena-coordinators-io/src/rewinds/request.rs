@@ -8,6 +8,7 @@ use kafka_protocol::messages::ListGroupsRequest;
 use milena_control::cluster::ClusterImage;
 use milena_coordinators::{RecoveredLogs, groups::Response};
 use milena_crds::{names::SHARE_STATE_TOPIC, partition::PartitionState};
+use milena_protocol::tags::REWIND_TAG;
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 use tracing::warn;
@@ -15,8 +16,6 @@ use uuid::Uuid;
 
 use crate::{Coordinators, OFFSETS_TOPIC};
 
-/// Tagged field of ListGroups between brokers, with the request or the coordinators that have applied it as JSON.
-pub const REWIND_TAG: i32 = 0x4d23;
 /// The first version of ListGroups with a state filter.
 const LIST_GROUPS_VERSION: i16 = 4;
 /// Time limit for a broker's response. Its coordinators may have to load and to write.

@@ -15,12 +15,10 @@ use kafka_protocol::{
 use milena_coordinators::transactions::{Add, Generation, Producer, Topics};
 use milena_coordinators_io::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC, coordinator_of};
 use milena_mirror::coordinators::Stage;
+use milena_protocol::tags::ANCHOR_TAG;
 
 use super::{CoordinatorKind, CoordinatorProxy, NotProxied, UNAVAILABLE, text};
 
-/// Number of the empty tagged field with which a verify-only AddPartitionsToTxn asks for an anchor. Earlier
-/// Milena versions skip it.
-pub const ANCHOR_TAG: i32 = 0x4d02;
 /// Version of the AddPartitionsToTxn requests that brokers send to each other.
 const ADD_PARTITIONS_VERSION: i16 = 5;
 /// Time limit for the response of the transaction's coordinator, which asks the source first.

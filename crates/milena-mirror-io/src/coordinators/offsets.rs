@@ -20,7 +20,7 @@ use kafka_protocol::{
     },
     protocol::StrBytes,
 };
-use milena_admin::{Connection, RESET_TAG};
+use milena_admin::Connection;
 use milena_coordinators::{
     Guard,
     groups::{
@@ -35,6 +35,7 @@ use milena_mirror::{
     coordinators::{SourceOffsets, Stage},
     topics::selects_topic,
 };
+use milena_protocol::tags::RESET_TAG;
 
 use super::{CoordinatorKind, CoordinatorProxy, NotProxied, UNAVAILABLE, link::Call, text};
 

@@ -13,6 +13,7 @@ use kafka_protocol::messages::{
     fetch_response::FetchableTopicResponse,
 };
 use milena_mirror::records::Cursor;
+use milena_protocol::tags::VERIFIED_FETCH_TAG;
 use uuid::Uuid;
 
 use super::{route::SourcePartition, slot::Slot, topic_name};
@@ -118,8 +119,8 @@ impl Session {
     pub fn request(&mut self, version: i16, partition_max_bytes: i32) -> FetchRequest {
         self.requests += 1;
         let (moved, forgotten) = (std::mem::take(&mut self.moved), std::mem::take(&mut self.forgotten));
-        let mut request = FetchRequest::default()
-            .with_unknown_tagged_field(milena_admin::VERIFIED_FETCH_TAG, bytes::Bytes::new());
+        let mut request =
+            FetchRequest::default().with_unknown_tagged_field(VERIFIED_FETCH_TAG, bytes::Bytes::new());
         let mut named: Vec<(&Key, &Entry)> = if self.epoch == 0 {
             self.entries.iter().collect()
         } else {

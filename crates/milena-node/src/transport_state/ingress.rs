@@ -20,6 +20,7 @@ use kafka_protocol::{
     protocol::StrBytes,
 };
 use milena_crds::partition::PartitionKey;
+use milena_protocol::tags::LEADER_EPOCH_TAG;
 use milena_records::BatchHeader;
 use milena_replicas::{Partition, clock::steady_ms};
 use parking_lot::Mutex;
@@ -40,8 +41,6 @@ const MAX_OBJECT_BYTES: usize = 8 << 20;
 const MIN_OBJECTS_IN_FLIGHT: usize = 4;
 /// Estimated memory of a batch besides its records, in bytes.
 const BATCH_OVERHEAD_BYTES: usize = 1024;
-/// The tagged field of a forwarded batch that holds the leader epoch that its sender knew.
-pub const LEADER_EPOCH_TAG: i32 = 0x4d80;
 
 /// Source of the IDs of sessions and requests.
 static NEXT_ID: AtomicU64 = AtomicU64::new(0);

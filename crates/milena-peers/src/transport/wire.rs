@@ -26,7 +26,8 @@ use kafka_protocol::{
     messages::ProduceRequest,
     protocol::{Decodable as _, Encodable as _},
 };
-use milena_node::transport_state::{BatchResult, RequestHead, ingress::LEADER_EPOCH_TAG};
+use milena_node::transport_state::{BatchResult, RequestHead};
+use milena_protocol::tags::LEADER_EPOCH_TAG;
 use milena_replicas::{ObjectRange, TransportObject};
 use uuid::Uuid;
 

@@ -182,3 +182,31 @@ fn both_types_write_the_same_record_if_no_newer_field_is_set() {
         base.annotation_for(&Accepted::new(&base.metadata, base.spec_to_accept()))
     );
 }
+
+/// Checks that the resource's record is `golden`, and that the record is trusted after a restore.
+fn check_golden_record<K: Recorded + DeserializeOwned>(resource: serde_yaml::Value, golden: &str) {
+    let mut resource: K = serde_json::from_value(json!(resource)).unwrap();
+    let accepted = Accepted::new(resource.meta(), resource.requested_settings());
+    assert_eq!(resource.annotation_for(&accepted).unwrap(), golden);
+    resource.meta_mut().uid = Some("restored".to_owned());
+    resource.annotations_mut().insert(ACCEPTED_SPEC.to_owned(), golden.to_owned());
+    assert_eq!(json!(record::read(&resource).unwrap().spec), json!(accepted.spec));
+}
+
+/// Another release must be able to verify a record. If this test fails, fix the code, not the records.
+#[test]
+fn records_match_the_golden_file() {
+    let mut resources: serde_yaml::Value =
+        serde_yaml::from_str(include_str!("../../tests/accepted/resources.yaml")).unwrap();
+    resources.apply_merge().unwrap();
+    let mut records = include_str!("../../tests/accepted/records.jsonl").lines();
+    for resource in resources.as_sequence().unwrap() {
+        let check = match resource["kind"].as_str().unwrap() {
+            "KafkaCluster" => check_golden_record::<v1alpha1::KafkaCluster>,
+            "KafkaTopic" => check_golden_record::<KafkaTopic>,
+            _ => check_golden_record::<KafkaConnect>,
+        };
+        check(resource.clone(), records.next().unwrap());
+    }
+    assert_eq!(records.next(), None);
+}

@@ -33,8 +33,7 @@ pub use docs::settings_page;
 pub use dynamic::{Scope, check_dynamic, check_own_config};
 pub use effective::{Config, Effective, Layer, Source, effective, own_synonyms, synonyms};
 pub use group::{
-    check_group, check_group_config, check_group_id, check_groups_fit, group_setting, group_times,
-    group_value,
+    check_group, check_group_config, check_group_id, check_groups_fit, group_setting, group_value,
 };
 pub use group_table::GROUP_SETTINGS;
 pub use kind::{Range, SettingType};

@@ -60,7 +60,7 @@ pub async fn handle(call: &Call, request: DescribeClientQuotasRequest) -> Descri
         EntryData::default().with_entity(described(entity)).with_values(values.collect())
     });
     let config = call.node.config();
-    let rates = connection_rates::parse(config.values.text(connection_rates::CONFIG));
+    let rates = connection_rates::parse(&config.connection_rates_per_ip);
     let ip_entries = rates.filter_map(|(address, rate)| {
         let name = (address != DEFAULT_ADDRESS).then(|| address.to_owned());
         let subject = name.clone().map_or(QuotaSubject::Others, QuotaSubject::Named);

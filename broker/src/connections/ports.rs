@@ -137,7 +137,7 @@ impl Ports {
             Some(place) => self.bound.swap_remove(place),
             None => Listener::bind(address, "spec.listeners of the KafkaCluster").await?,
         };
-        socket.set_backlog(self.broker.node.config().listen_backlog()).map_err(|error| error.to_string())?;
+        socket.set_backlog(self.broker.node.config().listen_backlog).map_err(|error| error.to_string())?;
         debug!(broker = self.broker.node.id, listener = name, port, "opened listener");
         let state = Arc::new(ArcSwap::from_pointee(state));
         let close = watch::Sender::new(false);

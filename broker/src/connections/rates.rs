@@ -44,8 +44,7 @@ impl ConnectionRates {
             rate.throttle_time(f64::from(limit), 1.0, now).min(SampledRate::SAMPLE)
         };
         if let Some(address) = address
-            && let Some(limit) =
-                connection_rates::rate_of(config.values.text(connection_rates::CONFIG), address)
+            && let Some(limit) = connection_rates::rate_of(&config.connection_rates_per_ip, address)
         {
             if self.by_address.len() >= self.evict_at {
                 self.by_address.retain(|_, rate| !rate.until_empty(now).is_zero());
@@ -58,8 +57,7 @@ impl ConnectionRates {
             }
             rate.record(1.0, now);
         }
-        let limit = config.values.text("max.connection.creation.rate").trim().parse().unwrap_or(i32::MAX);
-        let pause = delay(&mut self.total, limit);
+        let pause = delay(&mut self.total, config.max_connection_rate);
         self.total.record(1.0, now);
         Admission::ServeAfter(pause)
     }

@@ -36,7 +36,7 @@ fn interval_of(config: &LogConfig, interval: Duration) -> Duration {
 pub(super) fn run(scrubber: &Scrubber) -> Duration {
     let count_requests = || (verification_requests(), compare::requests(&scrubber.peers.node));
     let (node, now_ms, requests) = (&scrubber.peers.node, clock::now_ms(), count_requests());
-    let interval = node.config().scrub_interval();
+    let interval = node.config().scrub_interval;
     let (mut due, mut delay) = (Vec::new(), interval.unwrap_or(MAX_DELAY));
     for replica in node.view().hosted.replicas() {
         let interval = interval.map(|interval| interval_of(&replica.config().log, interval));
@@ -61,7 +61,7 @@ pub(super) fn run(scrubber: &Scrubber) -> Duration {
         if let Err(error) = scrubber.verify(&replica, segment.base_offset, &pace) {
             debug!(partition = %replica.name(), %error, "cannot verify a segment; will retry");
         }
-        let is_outdated = count_requests() != requests || node.config().scrub_interval() != interval;
+        let is_outdated = count_requests() != requests || node.config().scrub_interval != interval;
         if scrubber.is_stopping() || is_outdated && !segment.is_requested {
             break;
         }
@@ -82,7 +82,7 @@ impl Pace for RateLimit<'_> {
         self.uncharged.set(self.uncharged.get().saturating_add(bytes));
         if self.uncharged.get() >= STEP_BYTES {
             let mut throttle = self.throttle.borrow_mut();
-            throttle.set_rate(Some(self.scrubber.peers.node.config().scrub_bytes_per_second()));
+            throttle.set_rate(Some(self.scrubber.peers.node.config().scrub_rate.unsigned_abs()));
             let mut pause =
                 throttle.charge(self.began.elapsed(), self.uncharged.take()).saturating_sub(BURST);
             while !pause.is_zero() && !self.scrubber.is_stopping() {

@@ -43,7 +43,6 @@ macro_rules! broker_config {
     };
 }
 
-// A new field would break programs that build or match this struct. Read newer keys with `BrokerConfig::get`.
 broker_config! {
     /// Whether a resource without ACLs is accessible to every principal.
     allow_everyone: bool = "allow.everyone.if.no.acl.found";
@@ -53,6 +52,12 @@ broker_config! {
     max_connections: usize = "max.connections";
     /// Maximum number of connections per IP address.
     max_connections_per_ip: usize = "max.connections.per.ip";
+    /// Maximum number of new client connections per second.
+    max_connection_rate: i32 = "max.connection.creation.rate";
+    /// IP quotas, which `milena_crds::settings::connection_rates` parses.
+    connection_rates_per_ip: String = "milena.connection.creation.rate.per.ip";
+    /// Length of a client listener's accept queue.
+    listen_backlog: i32 = "socket.listen.backlog.size";
     /// Socket send buffer size in bytes, or -1 for the operating system's default.
     send_buffer: i32 = "socket.send.buffer.bytes";
     /// Socket receive buffer size in bytes, or -1 for the operating system's default.
@@ -108,6 +113,10 @@ broker_config! {
     /// Maximum number of bytes per disk that the broker asks the kernel to write out early, before any fsync,
     /// or 0 to leave writeback to the kernel.
     write_back_in_flight: i64 = "milena.log.writeback.inflight.bytes";
+    /// Interval at which closed segments are verified, or `None` if the scan is disabled.
+    scrub_interval: Option<Duration> = "milena.log.scrub.interval.ms";
+    /// Maximum rate at which segments are verified, in bytes per second.
+    scrub_rate: i64 = "milena.log.scrub.max.bytes.per.second";
     /// Maximum rate at which a leader sends throttled replicas to out-of-sync followers, in bytes per second.
     leader_rate: i64 = "leader.replication.throttled.rate";
     /// Maximum rate at which an out-of-sync follower fetches throttled replicas, in bytes per second.
@@ -268,32 +277,10 @@ broker_config! {
 }
 
 impl BrokerConfig {
-    /// Returns the effective value of a key in `milena_crds::settings::BROKER_SETTINGS`, as an integer, `bool`,
-    /// `String` or `Duration`. This parses a string, so do not call it for every request.
-    pub fn get<T: Typed>(&self, name: &'static str) -> T {
-        debug_assert!(milena_crds::settings::broker_setting(name).is_some(), "unknown broker config {name}");
-        T::read(self.values.text(name))
-    }
-
     /// Returns `replica.selector.class` if it is set explicitly. Otherwise the cluster's zones determine the
     /// selector.
     pub fn chosen_replica_selector(&self) -> Option<ReplicaSelector> {
         self.values.all().contains_key("replica.selector.class").then_some(self.replica_selector)
-    }
-
-    /// Returns the interval at which closed segments are verified, or `None` if the scan is disabled.
-    pub fn scrub_interval(&self) -> Option<Duration> {
-        Some(self.get::<Duration>("milena.log.scrub.interval.ms")).filter(|interval| !interval.is_zero())
-    }
-
-    /// Returns the length of a client listener's accept queue.
-    pub fn listen_backlog(&self) -> i32 {
-        self.get("socket.listen.backlog.size")
-    }
-
-    /// Returns the maximum rate at which segments are verified.
-    pub fn scrub_bytes_per_second(&self) -> u64 {
-        self.get::<i64>("milena.log.scrub.max.bytes.per.second").unsigned_abs()
     }
 }
 
@@ -320,8 +307,9 @@ mod tests {
     fn explicit_values_apply_and_are_validated() {
         let one = |name: &str, value: &str| Values::new([(name.to_owned(), value.into())].into());
         assert_eq!(BrokerConfig::new(one("num.partitions", "7").unwrap()).num_partitions, 7);
-        let backlog = BrokerConfig::new(one("socket.listen.backlog.size", "7").unwrap());
-        assert_eq!(backlog.get::<i32>("socket.listen.backlog.size"), 7);
+        let scrub_interval =
+            |ms| BrokerConfig::new(one("milena.log.scrub.interval.ms", ms).unwrap()).scrub_interval;
+        assert_eq!(["0", "60000"].map(scrub_interval), [None, Some(Duration::from_secs(60))]);
         assert!(one("num.partitions", "many").is_err());
         assert!(one("num.partition", "7").is_err());
     }

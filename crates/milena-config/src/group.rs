@@ -1,5 +1,5 @@
-//! The configuration of share groups and Streams groups. A group's own values are clamped to the broker's
-//! bounds, and unset values come from the broker config.
+//! The configuration of consumer groups, share groups and Streams groups. A group's own values are clamped to
+//! the broker's bounds, and unset values come from the broker config.
 
 use milena_crds::settings::{self, Config, OffsetReset};
 
@@ -30,6 +30,21 @@ macro_rules! group_config {
             const NAMES: &[&str] = &[$($name),*];
         }
     };
+}
+
+group_config! {
+    /// The effective config of a consumer group.
+    ConsumerGroupConfig {
+        /// Session timeout for the consumer protocol, in milliseconds.
+        session_timeout_ms: i32 = "consumer.session.timeout.ms";
+        /// Heartbeat interval for the consumer protocol, in milliseconds.
+        heartbeat_interval_ms: i32 = "consumer.heartbeat.interval.ms";
+        /// Minimum interval between assignments for the consumer protocol, in milliseconds.
+        assignment_interval_ms: i32 = "consumer.assignment.interval.ms";
+        /// Time in milliseconds that the coordinator waits to pair a leaving member with a joining member, so
+        /// that a rolling restart of the consumers causes no rebalance. Also applies to the classic protocol.
+        restart_grace_ms: i64 = "milena.restart.grace.ms";
+    }
 }
 
 group_config! {
@@ -125,7 +140,8 @@ mod tests {
 
     #[test]
     fn every_key_is_defined() {
-        for name in ShareGroupConfig::NAMES.iter().chain(StreamsGroupConfig::NAMES) {
+        for name in [ConsumerGroupConfig::NAMES, ShareGroupConfig::NAMES, StreamsGroupConfig::NAMES].concat()
+        {
             assert!(settings::group_setting(name).is_some(), "{name}");
         }
     }

@@ -1,9 +1,9 @@
 //! Typed broker, topic and group configuration.
 //!
 //! [`Values`] holds validated broker configs as strings, and [`Layers`] ranks them by source.
-//! [`BrokerConfig`], [`TopicConfig`], [`ShareGroupConfig`] and [`StreamsGroupConfig`] hold the parsed,
-//! effective values. The config keys, their defaults and their validation are defined in
-//! `milena_crds::settings`.
+//! [`BrokerConfig`], [`TopicConfig`] and one struct per group type, such as [`ShareGroupConfig`], have a field
+//! with the parsed, effective value of each key. The config keys, their defaults and their validation are
+//! defined in `milena_crds::settings`.
 //!
 //! Configs are parsed when they change, never on the data path.
 
@@ -16,7 +16,7 @@ mod topic;
 mod values;
 
 pub use broker::BrokerConfig;
-pub use group::{IsolationLevel, ShareGroupConfig, StreamsGroupConfig};
+pub use group::{ConsumerGroupConfig, IsolationLevel, ShareGroupConfig, StreamsGroupConfig};
 pub use layers::Layers;
 pub use milena_crds::settings::OffsetReset;
 pub use throttled::Throttled;

@@ -229,7 +229,8 @@ pub enum ReplicationTransport {
 }
 
 impl ReplicationTransport {
-    /// Returns the transport of a topic with the overrides `own`.
+    /// Returns the transport of a topic with the overrides `own`. Metadata requests need it for topics that the
+    /// broker does not host, and cannot afford a whole [`TopicConfig`] for each.
     pub fn resolve(broker: &BrokerConfig, own: &Config) -> ReplicationTransport {
         const NAME: &str = "milena.replication.transport";
         match own.get(NAME).or_else(|| broker.values.all().get(NAME)).map(|value| value.as_str().trim()) {

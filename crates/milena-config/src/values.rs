@@ -197,3 +197,10 @@ impl Typed for Duration {
         Duration::from_millis(u64::try_from(long(text)).unwrap_or(0))
     }
 }
+
+impl Typed for Option<Duration> {
+    /// Parses a number of milliseconds. 0 means never.
+    fn read(text: &str) -> Option<Duration> {
+        Some(Duration::read(text)).filter(|interval| !interval.is_zero())
+    }
+}

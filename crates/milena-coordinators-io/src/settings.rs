@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use milena_config::{BrokerConfig, ShareGroupConfig, StreamsGroupConfig};
+use milena_config::{BrokerConfig, ConsumerGroupConfig, ShareGroupConfig, StreamsGroupConfig};
 use milena_coordinators::groups::{
     Config, Migration, Timeouts, consumer::assignor::Assignor, share, streams,
 };
-use milena_crds::{settings, settings::group_times};
+use milena_crds::settings;
 
 /// Returns the group coordinator's config.
 pub fn of(config: &BrokerConfig) -> Config {
@@ -30,7 +30,7 @@ pub fn of(config: &BrokerConfig) -> Config {
             .layers
             .groups
             .iter()
-            .map(|(id, own)| (id.clone(), group_times(own, config.values.all()).restart_grace_ms))
+            .map(|(id, own)| (id.clone(), ConsumerGroupConfig::resolve(config, own).restart_grace_ms))
             .filter(|(_, grace_ms)| *grace_ms > 0)
             .collect(),
         consumer_max_size: config.group_consumer_max_size,
@@ -73,12 +73,12 @@ fn streams_settings(config: &BrokerConfig) -> streams::Config {
     }
 }
 
-fn timeouts(group: &settings::Config, coordinators: &BrokerConfig) -> Timeouts {
-    let times = group_times(group, coordinators.values.all());
+fn timeouts(own: &settings::Config, config: &BrokerConfig) -> Timeouts {
+    let group = ConsumerGroupConfig::resolve(config, own);
     Timeouts {
-        session_ms: int(times.session_ms),
-        heartbeat_interval_ms: int(times.heartbeat_interval_ms),
-        assignment_interval_ms: int(times.assignment_interval_ms),
+        session_ms: group.session_timeout_ms,
+        heartbeat_interval_ms: group.heartbeat_interval_ms,
+        assignment_interval_ms: group.assignment_interval_ms,
     }
 }
 

@@ -104,31 +104,6 @@ pub fn check_groups_fit(groups: &BTreeMap<String, Config>) -> Result<(), Setting
     )))
 }
 
-/// The timeouts and intervals of one group, in milliseconds.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct GroupTimes {
-    /// Session timeout.
-    pub session_ms: i64,
-    /// Heartbeat interval.
-    pub heartbeat_interval_ms: i64,
-    /// Minimum interval between assignments.
-    pub assignment_interval_ms: i64,
-    /// How long the coordinator waits to pair a leaving member with a joining member, so that a rolling
-    /// restart of the consumers causes no rebalance. Also applies to the classic protocol.
-    pub restart_grace_ms: i64,
-}
-
-/// Returns the effective timeouts and intervals of a consumer protocol group.
-#[must_use]
-pub fn group_times(group: &Config, broker: &Config) -> GroupTimes {
-    GroupTimes {
-        session_ms: number("consumer.session.timeout.ms", group, broker),
-        heartbeat_interval_ms: number("consumer.heartbeat.interval.ms", group, broker),
-        assignment_interval_ms: number("consumer.assignment.interval.ms", group, broker),
-        restart_grace_ms: number("milena.restart.grace.ms", group, broker),
-    }
-}
-
 /// Returns the effective value of a group config. The group's own value is clamped to the broker's bounds,
 /// which may have changed since it was set.
 #[must_use]

@@ -314,8 +314,8 @@ fn group_values_are_clamped_to_broker_bounds() {
         (&tight, &[(SESSION, "55000"), (HEARTBEAT, "4000")], (50_000, 5_000, 1_000)),
         (&[], &[("consumer.assignment.interval.ms", "20000")], (45_000, 5_000, 15_000)),
     ] {
-        let times = group_times(&config(group), &config(brokers));
-        let found = (times.session_ms, times.heartbeat_interval_ms, times.assignment_interval_ms);
+        let value = |name| group_value(name, &config(group), &config(brokers)).parse::<i64>().unwrap();
+        let found = (value(SESSION), value(HEARTBEAT), value("consumer.assignment.interval.ms"));
         assert_eq!(found, expected, "{group:?}");
     }
 }

@@ -28,7 +28,7 @@ pub async fn alter(
     // The config's own validation rejects a rate that is not a positive integer.
     apply_to_brokers(call, "", validate_only, |_| {
         let config = call.node.config();
-        let current = connection_rates::parse(config.values.text(CONFIG));
+        let current = connection_rates::parse(&config.connection_rates_per_ip);
         let mut rates: BTreeMap<_, _> = current.map(|(ip, rate)| (ip, Some(f64::from(rate)))).collect();
         rates.insert(address.unwrap_or(DEFAULT_ADDRESS), rate);
         let items: Vec<_> =

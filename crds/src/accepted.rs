@@ -16,7 +16,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::settings::{Config, check_topic_config};
-use crate::{KafkaCluster, KafkaClusterSpec, KafkaConnect, KafkaConnectSpec, KafkaTopic, v1alpha1};
+use crate::{KafkaCluster, KafkaClusterSpec, KafkaConnect, KafkaConnectSpec, KafkaTopic};
 
 pub use record::{Recorded, digest};
 
@@ -84,7 +84,6 @@ impl<S: Serialize + DeserializeOwned> Accepted<S> {
 /// The parts of an accepted KafkaCluster that Kafka's tools change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct BrokerConfigs {
     /// `spec.config`.
     pub config: Config,
@@ -123,37 +122,11 @@ impl KafkaClusterSpec {
         });
     }
 
-    fn without_client_configs(&self) -> Self {
-        Self { quotas: None, config_by_group: BTreeMap::new(), ..self.clone() }
-    }
-
     /// Returns this accepted spec with the parts of `requested` that take effect without the operator.
     fn with_immediate_changes(&self, requested: &Self) -> Self {
         let spec = self.with_immediate_revocations(requested).unwrap_or_else(|| self.clone());
         Self { quotas: requested.quotas.clone(), config_by_group: requested.config_by_group.clone(), ..spec }
     }
-}
-
-/// Returns the last accepted spec of either KafkaCluster type. `base` selects the part of the spec that has the
-/// broker configs.
-fn last_accepted<K: Recorded>(
-    cluster: &K,
-    requested: &KafkaClusterSpec,
-    remembered: Option<Accepted<K::Settings>>,
-    base: fn(&mut K::Settings) -> &mut KafkaClusterSpec,
-) -> Option<Accepted<K::Settings>> {
-    let mut stored = record::read(cluster);
-    if let Some(stored) = &mut stored
-        && let Some(annotation) = cluster.annotations().get(ACCEPTED_CONFIG)
-        && let Some(altered) = Accepted::<BrokerConfigs>::parse(cluster.meta(), annotation)
-        && altered.generation >= stored.generation
-    {
-        stored.generation = altered.generation;
-        base(&mut stored.spec).alter_configs(&altered.spec, requested);
-    }
-    let (observed_generation, conditions) = cluster.reported();
-    Accepted::newest(cluster.meta(), stored, remembered)
-        .filter(|accepted| !accepted.is_superseded(observed_generation, conditions))
 }
 
 impl KafkaCluster {
@@ -163,7 +136,18 @@ impl KafkaCluster {
         &self,
         remembered: Option<Accepted<KafkaClusterSpec>>,
     ) -> Option<Accepted<KafkaClusterSpec>> {
-        last_accepted(self, &self.spec, remembered, |spec| spec)
+        let mut stored = record::read(self);
+        if let Some(stored) = &mut stored
+            && let Some(annotation) = self.annotations().get(ACCEPTED_CONFIG)
+            && let Some(altered) = Accepted::<BrokerConfigs>::parse(&self.metadata, annotation)
+            && altered.generation >= stored.generation
+        {
+            stored.generation = altered.generation;
+            stored.spec.alter_configs(&altered.spec, &self.spec);
+        }
+        let (observed_generation, conditions) = self.reported();
+        Accepted::newest(&self.metadata, stored, remembered)
+            .filter(|accepted| !accepted.is_superseded(observed_generation, conditions))
     }
 
     /// Returns the explanation, if the status reports that the spec is refused.
@@ -177,7 +161,7 @@ impl KafkaCluster {
     /// effect without the operator.
     #[must_use]
     pub fn spec_to_accept(&self) -> KafkaClusterSpec {
-        self.spec.without_client_configs()
+        KafkaClusterSpec { quotas: None, config_by_group: BTreeMap::new(), ..self.spec.clone() }
     }
 
     /// Returns the resource with the spec that is in effect: the accepted spec, with the revocations that need
@@ -187,34 +171,6 @@ impl KafkaCluster {
         let mut cluster = self.clone();
         if let Some(accepted) = accepted {
             cluster.spec = accepted.spec.with_immediate_changes(&self.spec);
-        }
-        cluster
-    }
-}
-
-impl v1alpha1::KafkaCluster {
-    /// Like [`KafkaCluster::accepted`].
-    #[must_use]
-    pub fn accepted(
-        &self,
-        remembered: Option<Accepted<v1alpha1::KafkaClusterSpec>>,
-    ) -> Option<Accepted<v1alpha1::KafkaClusterSpec>> {
-        last_accepted(self, &self.spec, remembered, |spec| &mut spec.base)
-    }
-
-    /// Like [`KafkaCluster::spec_to_accept`].
-    #[must_use]
-    pub fn spec_to_accept(&self) -> v1alpha1::KafkaClusterSpec {
-        v1alpha1::KafkaClusterSpec { base: self.spec.without_client_configs(), ..self.spec.clone() }
-    }
-
-    /// Like [`KafkaCluster::in_effect`].
-    #[must_use]
-    pub fn in_effect(&self, accepted: Option<&Accepted<v1alpha1::KafkaClusterSpec>>) -> Self {
-        let mut cluster = self.clone();
-        if let Some(Accepted { spec, .. }) = accepted {
-            cluster.spec =
-                v1alpha1::KafkaClusterSpec { base: spec.with_immediate_changes(&self.spec), ..spec.clone() };
         }
         cluster
     }
@@ -250,21 +206,12 @@ impl KafkaConnect {
     }
 }
 
-/// Removes the entries that `requested` lacks, unless it also adds any. A replaced entry is not a revocation,
-/// and removing it before its replacement is accepted would lock clients out.
-pub fn apply_removals<T: PartialEq>(accepted: &mut Vec<T>, requested: &[T]) {
-    if is_subset(requested, accepted) {
-        accepted.retain(|entry| requested.contains(entry));
-    }
-}
-
 fn is_subset<T: PartialEq>(part: &[T], whole: &[T]) -> bool {
     part.iter().all(|entry| whole.contains(entry))
 }
 
 /// The parts of a KafkaTopic's spec that brokers read.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct TopicSettings {
     /// `spec.replicas`.
     pub replicas: Option<i32>,

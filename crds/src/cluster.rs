@@ -5,7 +5,6 @@
 mod object_storage;
 mod pod;
 mod pools;
-mod resource;
 mod rest_api;
 mod schema_registry;
 mod upgrade;
@@ -15,6 +14,7 @@ use std::collections::BTreeMap;
 use k8s_openapi::api::core::v1::ResourceRequirements;
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
+use kube::CustomResource;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -32,7 +32,6 @@ use crate::{
 pub use object_storage::{ObjectStorage, Origin};
 pub use pod::{PodOptions, PodPart};
 pub use pools::Pool;
-pub(crate) use resource::derive_kafka_cluster;
 pub use rest_api::RestApi;
 pub use schema_registry::SchemaRegistry;
 pub use upgrade::{Upgrade, Window};
@@ -42,100 +41,172 @@ pub const MAX_BROKERS: i32 = 1000;
 /// Maximum number of volumes per broker.
 pub const MAX_VOLUMES: i32 = 16;
 
-derive_kafka_cluster! {
-    /// The desired state of a Kafka cluster, with the fields of release 0.2.2. [`crate::v1alpha1`] has all fields.
-    pub struct KafkaClusterSpec {
-        /// Number of brokers, not counting pools. Their ids are 0, 1, 2, …; scaling down removes the highest ids.
-        #[serde(default = "one_broker")]
-        #[schemars(range(min = 0, max = 1000))]
-        pub brokers: i32,
-        /// The volumes of each broker.
-        pub storage: Storage,
-        /// Broker configuration, with Kafka's config keys. Includes the defaults for topics.
-        #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-        #[serde(deserialize_with = "crate::settings::deserialize::broker_config")]
-        #[schemars(schema_with = "crate::settings::broker_config_schema")]
-        pub config: BTreeMap<String, ConfigValue>,
-        /// Overrides of config for individual brokers, by broker id. Only dynamic configs are allowed.
-        /// kafka-configs.sh stores its changes here.
-        #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-        #[serde(deserialize_with = "crate::settings::deserialize::config_by_broker")]
-        #[schemars(schema_with = "crate::settings::per_broker_config_schema")]
-        pub config_by_broker: BTreeMap<String, BTreeMap<String, ConfigValue>>,
-        /// Overrides of config for individual groups, by group id. kafka-configs.sh stores its changes here.
-        #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-        #[serde(deserialize_with = "crate::settings::deserialize::config_by_group")]
-        #[schemars(schema_with = "crate::settings::groups_config_schema")]
-        pub config_by_group: BTreeMap<String, BTreeMap<String, ConfigValue>>,
-        /// Client listeners. Default: one plaintext listener on port 9092, reachable inside the Kubernetes
-        /// cluster.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        #[schemars(length(min = 1, max = 16), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
-        pub listeners: Option<Vec<Listener>>,
-        /// Enables authorization. If omitted, every client is allowed every operation.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        pub authorization: Option<Authorization>,
-        /// Default quotas, for clients that have no quota of their own.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        pub quotas: Option<SharedQuotas>,
-        /// Serves legacy tools that use `--zookeeper` at the Service <name>-zookeeper. Disabled if omitted.
-        /// Enabling or disabling it causes a rolling restart.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        pub zookeeper: Option<ZooKeeper>,
-        /// Set to {} to serve a schema registry at the Service <name>-bootstrap. A change causes a rolling
-        /// restart.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        pub schema_registry: Option<SchemaRegistry>,
-        /// Set to {} to produce and read records over HTTP at the Service <name>-bootstrap. A change causes a
-        /// rolling restart.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        pub rest_api: Option<RestApi>,
-        /// Annotations of the brokers' ServiceAccount, such as eks.amazonaws.com/role-arn for a mirror of Amazon
-        /// MSK. A change causes a rolling restart.
-        #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-        pub service_account_annotations: BTreeMap<String, String>,
-        /// CPU and memory of each broker container. Default: requests of 100m and 128Mi, no limits.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        pub resources: Option<ResourceRequirements>,
-        /// Scheduling and customization of the broker pods.
-        #[serde(default, skip_serializing_if = "PodOptions::is_default")]
-        pub pod: PodOptions,
-        /// Broker image. Default: the image that the operator was installed with.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        #[schemars(length(min = 1, max = 1024))]
-        pub image: Option<String>,
-        /// When brokers are upgraded to a new image. Default: immediately.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        pub upgrade: Option<Upgrade>,
-        /// Additional groups of brokers with their own nodes or volumes. A removed pool is deleted after its
-        /// partitions have moved off.
-        #[serde(default, skip_serializing_if = "Vec::is_empty")]
-        #[schemars(length(max = 16), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
-        pub pools: Vec<Pool>,
-        /// Other namespaces that may contain KafkaTopics and KafkaUsers for this cluster. Default: none.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        pub namespaces: Option<Namespaces>,
-        /// Moves leaders and replicas when disk usage or traffic stays uneven between brokers. Enabled by
-        /// default.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        pub balance: Option<Balance>,
-        /// Reduces cross-zone traffic. Default: consumers fetch in their own zone, which is derived from the
-        /// nodes' pod CIDRs.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        pub zones: Option<Zones>,
-        /// The bucket for topics with remote.storage.enable. The cluster can be restored from it. A change
-        /// restarts the brokers.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        pub object_storage: Option<ObjectStorage>,
-        /// Initializes a new cluster with the topics, configs, ACLs, offsets and records in another cluster's
-        /// bucket.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        pub restore_from: Option<Origin>,
-        /// Like restoreFrom, but creates a disposable copy of the other cluster. Deleting the copy also deletes
-        /// its topics and everything that it wrote to its own bucket.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        pub copy_of: Option<Origin>,
-    }
+/// The desired state of a Kafka cluster.
+#[derive(CustomResource, Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[kube(
+    group = "milena.dev",
+    version = "v1alpha1",
+    kind = "KafkaCluster",
+    plural = "kafkaclusters",
+    shortname = "kc",
+    shortname = "mkc",
+    category = "milena",
+    namespaced,
+    status = "KafkaClusterStatus",
+    derive = "PartialEq",
+    doc = "A Kafka cluster: brokers that Kafka clients reach at the Service <name>-bootstrap, port 9092.",
+    scale(
+        spec_replicas_path = ".spec.brokers",
+        status_replicas_path = ".status.brokers",
+        label_selector_path = ".status.selector"
+    ),
+    printcolumn(
+        name = "Brokers",
+        type_ = "integer",
+        json_path = ".status.brokers",
+        description = "Brokers that have a pod"
+    ),
+    printcolumn(
+        name = "Ready",
+        type_ = "string",
+        json_path = ".status.conditions[?(@.type==\"Ready\")].status",
+        description = "Whether the cluster is serving clients"
+    ),
+    printcolumn(
+        name = "Version",
+        type_ = "string",
+        json_path = ".status.version",
+        description = "Version of Milena that every broker runs"
+    ),
+    printcolumn(
+        name = "Offline",
+        type_ = "integer",
+        json_path = ".status.offlinePartitions",
+        description = "Partitions without a leader"
+    ),
+    printcolumn(
+        name = "Under-Replicated",
+        type_ = "integer",
+        json_path = ".status.underReplicatedPartitions",
+        description = "Partitions with an out-of-sync replica"
+    ),
+    printcolumn(
+        name = "Reason",
+        type_ = "string",
+        json_path = ".status.conditions[?(@.status==\"False\")].reason",
+        description = "Reason of the most important condition that is false"
+    ),
+    printcolumn(
+        name = "Image",
+        type_ = "string",
+        json_path = ".status.image",
+        description = "Image that all brokers run, or ran before the current upgrade"
+    ),
+    printcolumn(
+        name = "Upgrade",
+        type_ = "string",
+        json_path = ".status.conditions[?(@.type==\"Upgraded\")].reason",
+        description = "Progress of the image upgrade"
+    ),
+    printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp")
+)]
+#[serde(rename_all = "camelCase")]
+pub struct KafkaClusterSpec {
+    /// Number of brokers, not counting pools. Their ids are 0, 1, 2, …; scaling down removes the highest ids.
+    #[serde(default = "one_broker")]
+    #[schemars(range(min = 0, max = 1000))]
+    pub brokers: i32,
+    /// The volumes of each broker.
+    pub storage: Storage,
+    /// Broker configuration, with Kafka's config keys. Includes the defaults for topics.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[serde(deserialize_with = "crate::settings::deserialize::broker_config")]
+    #[schemars(schema_with = "crate::settings::broker_config_schema")]
+    pub config: BTreeMap<String, ConfigValue>,
+    /// Overrides of config for individual brokers, by broker id. Only dynamic configs are allowed.
+    /// kafka-configs.sh stores its changes here.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[serde(deserialize_with = "crate::settings::deserialize::config_by_broker")]
+    #[schemars(schema_with = "crate::settings::per_broker_config_schema")]
+    pub config_by_broker: BTreeMap<String, BTreeMap<String, ConfigValue>>,
+    /// Overrides of config for individual groups, by group id. kafka-configs.sh stores its changes here.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[serde(deserialize_with = "crate::settings::deserialize::config_by_group")]
+    #[schemars(schema_with = "crate::settings::groups_config_schema")]
+    pub config_by_group: BTreeMap<String, BTreeMap<String, ConfigValue>>,
+    /// Client listeners. Default: one plaintext listener on port 9092, reachable inside the Kubernetes
+    /// cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 16), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
+    pub listeners: Option<Vec<Listener>>,
+    /// Enables authorization. If omitted, every client is allowed every operation.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub authorization: Option<Authorization>,
+    /// Default quotas, for clients that have no quota of their own.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub quotas: Option<SharedQuotas>,
+    /// Serves legacy tools that use `--zookeeper` at the Service <name>-zookeeper. Disabled if omitted.
+    /// Enabling or disabling it causes a rolling restart.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub zookeeper: Option<ZooKeeper>,
+    /// Set to {} to serve a schema registry at the Service <name>-bootstrap. A change causes a rolling
+    /// restart.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub schema_registry: Option<SchemaRegistry>,
+    /// Set to {} to produce and read records over HTTP at the Service <name>-bootstrap. A change causes a
+    /// rolling restart.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rest_api: Option<RestApi>,
+    /// Annotations of the brokers' ServiceAccount, such as eks.amazonaws.com/role-arn for a mirror of Amazon
+    /// MSK. A change causes a rolling restart.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub service_account_annotations: BTreeMap<String, String>,
+    /// CPU and memory of each broker container. Default: requests of 100m and 128Mi, no limits.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub resources: Option<ResourceRequirements>,
+    /// Scheduling and customization of the broker pods.
+    #[serde(default, skip_serializing_if = "PodOptions::is_default")]
+    pub pod: PodOptions,
+    /// Broker image. Default: the image that the operator was installed with.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 1024))]
+    pub image: Option<String>,
+    /// When brokers are upgraded to a new image. Default: immediately.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub upgrade: Option<Upgrade>,
+    /// Additional groups of brokers with their own nodes or volumes. A removed pool is deleted after its
+    /// partitions have moved off.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 16), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
+    pub pools: Vec<Pool>,
+    /// Other namespaces that may contain KafkaTopics and KafkaUsers for this cluster. Default: none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub namespaces: Option<Namespaces>,
+    /// Moves leaders and replicas when disk usage or traffic stays uneven between brokers. Enabled by
+    /// default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub balance: Option<Balance>,
+    /// Reduces cross-zone traffic. Default: consumers fetch in their own zone, which is derived from the
+    /// nodes' pod CIDRs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub zones: Option<Zones>,
+    /// The bucket for topics with remote.storage.enable. The cluster can be restored from it. A change
+    /// restarts the brokers.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub object_storage: Option<ObjectStorage>,
+    /// Initializes a new cluster with the topics, configs, ACLs, offsets and records in another cluster's
+    /// bucket.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restore_from: Option<Origin>,
+    /// Like restoreFrom, but creates a disposable copy of the other cluster. Deleting the copy also deletes
+    /// its topics and everything that it wrote to its own bucket.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub copy_of: Option<Origin>,
+    /// Seconds for which a restarted broker must be ready before the operator restarts the next one. Raise it
+    /// if a load balancer needs longer to register a new pod. A change restarts no broker. Default: 10.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 0, max = 86400))]
+    pub min_ready_seconds: Option<i32>,
 }
 
 impl KafkaClusterSpec {
@@ -166,6 +237,7 @@ impl KafkaClusterSpec {
             object_storage: None,
             restore_from: None,
             copy_of: None,
+            min_ready_seconds: None,
         }
     }
 }
@@ -241,7 +313,7 @@ fn one_volume() -> i32 {
     1
 }
 
-/// The observed state of a cluster, with the fields of release 0.2.2. [`crate::v1alpha1`] has all fields.
+/// The observed state of a cluster.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct KafkaClusterStatus {

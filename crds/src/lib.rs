@@ -1,7 +1,6 @@
 //! Milena's API types: custom resources, partition state, config tables, and the CRDs generated from them.
 //!
 //! - [`KafkaCluster`], [`KafkaTopic`], [`KafkaUser`] and the other resources are what users write.
-//!   [`v1alpha1::KafkaCluster`] also has the fields that are newer than release 0.2.2.
 //! - [`partition::PartitionState`] is the leader, epochs and ISR of a partition, with its legal transitions.
 //!   It is stored in [`KafkaPartitions`].
 //! - [`settings`] defines and validates broker, topic and group configs.
@@ -40,14 +39,7 @@ pub mod v1alpha1;
 pub mod value;
 pub mod zones;
 
-pub use cluster::{KafkaCluster, KafkaClusterSpec, KafkaClusterStatus};
-pub use connect::{KafkaConnect, KafkaConnectSpec, KafkaConnectStatus};
-pub use connector::{KafkaConnector, KafkaConnectorSpec, KafkaConnectorStatus};
-pub use mirror::{KafkaMirror, KafkaMirrorSpec, KafkaMirrorStatus};
-pub use partitions::{KafkaPartitions, KafkaPartitionsSpec};
-pub use schema::{KafkaSchema, KafkaSchemaSpec, KafkaSchemaStatus};
-pub use topic::{KafkaTopic, KafkaTopicSpec, KafkaTopicStatus};
-pub use user::{KafkaUser, KafkaUserSpec, KafkaUserStatus};
+pub use v1alpha1::*;
 pub use value::ConfigValue;
 
 /// API group of every custom resource.

@@ -13,7 +13,7 @@ use kube::ResourceExt as _;
 use uuid::Uuid;
 
 use crate::deleted::DeletedTopic;
-use crate::{KafkaCluster, KafkaPartitions, KafkaPartitionsSpec, names, v1alpha1};
+use crate::{KafkaCluster, KafkaPartitions, KafkaPartitionsSpec, names};
 
 /// The reason recorded for partitions that stay without a leader because their KafkaPartitions object was
 /// re-created from a backup.
@@ -78,14 +78,6 @@ impl KafkaCluster {
         let had = || self.status.as_ref()?.cluster_id.clone();
         let own = || Some(names::kafka_uuid(Uuid::parse_str(self.metadata.uid.as_deref()?).ok()?));
         named_cluster_id(self.annotations()).or_else(had).or_else(own)
-    }
-}
-
-impl v1alpha1::KafkaCluster {
-    /// Like [`KafkaCluster::cluster_id`].
-    #[must_use]
-    pub fn cluster_id(&self) -> Option<String> {
-        self.to_base().cluster_id()
     }
 }
 

@@ -8,8 +8,8 @@ use kube::CustomResourceExt as _;
 use serde_json::json;
 
 use crate::{
-    KafkaConnect, KafkaConnector, KafkaMirror, KafkaPartitions, KafkaSchema, KafkaTopic, KafkaUser,
-    v1alpha1::KafkaCluster,
+    KafkaCluster, KafkaConnect, KafkaConnector, KafkaMirror, KafkaPartitions, KafkaSchema, KafkaTopic,
+    KafkaUser,
 };
 
 /// A CEL validation rule on the field at `path`, or on the whole object if the path is empty.

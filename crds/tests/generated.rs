@@ -6,8 +6,7 @@ use std::process::Command;
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
     JSONSchemaProps, JSONSchemaPropsOrArray,
 };
-use kube::CustomResourceExt as _;
-use milena_crds::{KafkaCluster, KafkaTopic, rules, v1alpha1};
+use milena_crds::{KafkaCluster, KafkaTopic, rules};
 
 #[test]
 fn generated_files_are_up_to_date() {
@@ -72,19 +71,6 @@ fn rules_in(schema: &serde_json::Value, without: &[&str]) -> usize {
     let fields = schema["properties"].as_object().into_iter().flatten();
     let fields = fields.filter(|(name, _)| !without.contains(&name.as_str()));
     own + fields.map(|(_, field)| rules_in(field, without)).sum::<usize>()
-}
-
-#[test]
-fn both_cluster_types_define_the_same_crd_except_for_newer_fields() {
-    let [base, mut full] =
-        [KafkaCluster::crd(), v1alpha1::KafkaCluster::crd()].map(|crd| serde_json::to_value(crd).unwrap());
-    for part in ["spec", "status"] {
-        let path = format!("/spec/versions/0/schema/openAPIV3Schema/properties/{part}");
-        let (base, full) = (base.pointer(&path).unwrap(), full.pointer_mut(&path).unwrap());
-        full["description"] = base["description"].clone();
-        full["properties"].as_object_mut().unwrap().retain(|name, _| base["properties"].get(name).is_some());
-    }
-    assert_eq!(base, full);
 }
 
 #[test]

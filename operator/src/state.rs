@@ -333,7 +333,7 @@ impl Clusters {
         self.change(&name, |state| {
             state
                 .brokers
-                .set_members_known(object.as_ref().is_some_and(|it| members::are_known(&it.to_base())));
+                .set_members_known(object.as_ref().is_some_and(|it| members::are_known(it)));
             if let Some(cluster) = &object {
                 state.back_up_cluster(cluster);
             }

@@ -17,7 +17,6 @@ use milena_crds::{
     settings::{self, Config, Scope, SettingError},
     topic::MAX_PARTITIONS,
     user::{Quotas, SharedQuotas},
-    v1alpha1,
     zones::Zones,
 };
 use serde::{Serialize, de::DeserializeOwned};
@@ -160,10 +159,10 @@ impl Document<'_> {
         }
         let manifest = match text("kind") {
             "KafkaCluster" => {
-                let cluster: v1alpha1::KafkaCluster = self.object(file, value)?;
+                let mut cluster: KafkaCluster = self.object(file, value)?;
                 self.no_unknown_fields(file, value, &cluster)?;
-                // The newer fields concern only pods.
-                let mut cluster = cluster.to_base();
+                // This field concerns only pods, so the data directory does not store it.
+                cluster.spec.min_ready_seconds = None;
                 // Replace each entry of `spec.pools` by adding its broker count to `spec.brokers`. Pools
                 // differ only in their Kubernetes nodes and volumes, which standalone mode does not have.
                 for pool in std::mem::take(&mut cluster.spec.pools) {

@@ -72,7 +72,7 @@ impl KafkaClusterSpec {
         })
     }
 
-    /// Like [`Self::with_revocations`], but only if no Kubernetes object has to change. Such revocations also
+    /// Returns [`Self::with_revocations`] if no Kubernetes object has to change for it. Such revocations also
     /// work during a pause, and without the operator.
     pub(super) fn with_immediate_revocations(&self, requested: &Self) -> Option<Self> {
         let revoked = self.with_revocations(requested)?;

@@ -12,9 +12,9 @@ use serde_json::{Value, json};
 
 use super::{ACCEPTED_SPEC, Accepted, MAX_BYTES, TopicSettings};
 use crate::restore::VELERO;
-use crate::{KafkaCluster, KafkaClusterSpec, KafkaConnect, KafkaConnectSpec, KafkaTopic, v1alpha1};
+use crate::{KafkaCluster, KafkaClusterSpec, KafkaConnect, KafkaConnectSpec, KafkaTopic};
 
-/// Field of the annotation that ties it to the spec that the resource requested. Release 0.2.1 did not write it.
+/// Field of the annotation that ties it to the spec that the resource requested. Stored records may lack it.
 const CHECKSUM: &str = "checksum";
 /// Number of bytes of SHA-256 that a digest keeps.
 const DIGEST_BYTES: usize = 16;
@@ -24,14 +24,13 @@ pub trait Recorded: Resource + Sized {
     /// The part of the spec that needs acceptance.
     type Settings: Serialize + DeserializeOwned;
 
+    /// The top-level fields of the requested settings that the annotation's checksum covers. Never add a field:
+    /// a release that does not know it must compute the same checksum, or it would apply a refused spec after a
+    /// restore.
+    const CHECKSUMMED_FIELDS: &[&str];
+
     /// Returns the settings as the user wrote them.
     fn requested_settings(&self) -> Self::Settings;
-
-    /// Returns the requested settings that the annotation's checksum covers. Every release must return the same
-    /// JSON, because it may have to verify the record of another release.
-    fn checksummed_settings(&self) -> Value {
-        json!(self.requested_settings())
-    }
 
     /// Returns the observed generation and the conditions.
     fn reported(&self) -> (Option<i64>, &[Condition]);
@@ -95,13 +94,24 @@ fn trusted_annotation<K: Recorded>(object: &K) -> Option<&str> {
 }
 
 fn checksum<K: Recorded>(object: &K, accepted: &Value) -> String {
-    let mut specs = json!([object.checksummed_settings(), accepted]);
+    let mut requested = json!(object.requested_settings());
+    if let Some(fields) = requested.as_object_mut() {
+        fields.retain(|name, _| K::CHECKSUMMED_FIELDS.contains(&name.as_str()));
+    }
+    let mut specs = json!([requested, accepted]);
     specs.sort_all_objects();
     digest(&specs.to_string())
 }
 
 impl Recorded for KafkaCluster {
     type Settings = KafkaClusterSpec;
+
+    #[rustfmt::skip]
+    const CHECKSUMMED_FIELDS: &[&str] = &[
+        "authorization", "balance", "brokers", "config", "configByBroker", "copyOf", "image", "listeners",
+        "namespaces", "objectStorage", "pod", "pools", "resources", "restApi", "restoreFrom",
+        "schemaRegistry", "serviceAccountAnnotations", "storage", "upgrade", "zones", "zookeeper",
+    ];
 
     fn requested_settings(&self) -> KafkaClusterSpec {
         self.spec_to_accept()
@@ -112,24 +122,15 @@ impl Recorded for KafkaCluster {
     }
 }
 
-impl Recorded for v1alpha1::KafkaCluster {
-    type Settings = v1alpha1::KafkaClusterSpec;
-
-    fn requested_settings(&self) -> v1alpha1::KafkaClusterSpec {
-        self.spec_to_accept()
-    }
-
-    fn checksummed_settings(&self) -> Value {
-        json!(self.spec_to_accept().base)
-    }
-
-    fn reported(&self) -> (Option<i64>, &[Condition]) {
-        self.status.as_ref().map(|it| (it.observed_generation, it.conditions.as_slice())).unwrap_or_default()
-    }
-}
-
 impl Recorded for KafkaConnect {
     type Settings = KafkaConnectSpec;
+
+    #[rustfmt::skip]
+    const CHECKSUMMED_FIELDS: &[&str] = &[
+        "acls", "bootstrapServers", "cluster", "config", "configStorageTopic", "groupId", "image",
+        "jvmOptions", "listener", "loggers", "networkPolicyPeers", "offsetStorageTopic", "plugins", "pod",
+        "replicas", "resources", "statusStorageTopic", "user",
+    ];
 
     fn requested_settings(&self) -> KafkaConnectSpec {
         self.spec.clone()
@@ -142,6 +143,8 @@ impl Recorded for KafkaConnect {
 
 impl Recorded for KafkaTopic {
     type Settings = TopicSettings;
+
+    const CHECKSUMMED_FIELDS: &[&str] = &["config", "replicas"];
 
     fn requested_settings(&self) -> TopicSettings {
         TopicSettings::new(self.spec.replicas, &self.spec.config)

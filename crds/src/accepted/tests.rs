@@ -154,33 +154,18 @@ fn access_is_entirely_old_or_new_for_each_pair_of_changes() {
     }
 }
 
-fn with_min_ready_seconds(cluster: &KafkaCluster, seconds: i32) -> v1alpha1::KafkaCluster {
-    let mut cluster = json!(cluster);
-    cluster["spec"]["minReadySeconds"] = json!(seconds);
-    serde_json::from_value(cluster).unwrap()
-}
-
 #[test]
-fn newer_fields_are_recorded_and_both_types_trust_the_record_after_a_restore() {
-    let accepted = with_min_ready_seconds(&cluster(3, json!({ "brokers": 3 })), 120);
-    let accepted = Accepted::new(&accepted.metadata, accepted.spec_to_accept());
-    let mut restored = with_min_ready_seconds(&cluster(1, json!({ "brokers": 1 })), 30);
-    let text = restored.annotation_for(&accepted).unwrap();
-    restored.annotations_mut().insert(ACCEPTED_SPEC.to_owned(), text);
+fn field_outside_the_checksum_is_recorded_and_restored() {
+    let accepted = accept(3, json!({ "brokers": 3, "minReadySeconds": 120 }));
+    let mut restored = cluster(1, json!({ "brokers": 1, "minReadySeconds": 30 }));
+    let text = restored.annotation_for(&accepted);
+    annotate(&mut restored, ACCEPTED_SPEC, text);
     restored.metadata.uid = Some("restored".to_owned());
     let effective = restored.in_effect(restored.accepted(None).as_ref()).spec;
     assert_eq!((effective.brokers, effective.min_ready_seconds), (3, Some(120)));
-    assert_eq!(found(&restored.to_base()), Some((1, 3)));
-}
-
-#[test]
-fn both_types_write_the_same_record_if_no_newer_field_is_set() {
-    let base = cluster(3, json!({ "brokers": 3 }));
-    let full: v1alpha1::KafkaCluster = serde_json::from_value(json!(base)).unwrap();
-    assert_eq!(
-        full.annotation_for(&Accepted::new(&full.metadata, full.spec_to_accept())),
-        base.annotation_for(&Accepted::new(&base.metadata, base.spec_to_accept()))
-    );
+    // This is how a release that does not know the field sees the resource.
+    restored.spec.min_ready_seconds = None;
+    assert_eq!(found(&restored), Some((1, 3)));
 }
 
 /// Checks that the resource's record is `golden`, and that the record is trusted after a restore.
@@ -202,7 +187,7 @@ fn records_match_the_golden_file() {
     let mut records = include_str!("../../tests/accepted/records.jsonl").lines();
     for resource in resources.as_sequence().unwrap() {
         let check = match resource["kind"].as_str().unwrap() {
-            "KafkaCluster" => check_golden_record::<v1alpha1::KafkaCluster>,
+            "KafkaCluster" => check_golden_record::<KafkaCluster>,
             "KafkaTopic" => check_golden_record::<KafkaTopic>,
             _ => check_golden_record::<KafkaConnect>,
         };

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use k8s_openapi::NamespaceResourceScope;
 use kube::{Resource, ResourceExt as _};
 
-use crate::{KafkaCluster, KafkaTopic, connector, names, v1alpha1};
+use crate::{KafkaCluster, KafkaTopic, connector, names};
 
 /// One-time requests that have been carried out, by the annotation that made them.
 pub type CompletedRequests = BTreeMap<String, Vec<String>>;
@@ -63,12 +63,6 @@ impl HasCompletedRequests for KafkaTopic {
 }
 
 impl HasCompletedRequests for KafkaCluster {
-    fn carried_out(&self) -> Option<&CompletedRequests> {
-        self.status.as_ref().map(|status| &status.carried_out)
-    }
-}
-
-impl HasCompletedRequests for v1alpha1::KafkaCluster {
     fn carried_out(&self) -> Option<&CompletedRequests> {
         self.status.as_ref().map(|status| &status.carried_out)
     }

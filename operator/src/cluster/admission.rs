@@ -84,7 +84,7 @@ pub async fn review(
 /// Returns the spec in effect with the access of the refused spec, if that only removes access and can be served.
 async fn revoke_access(context: &Context, observed: &Observed) -> Option<KafkaClusterSpec> {
     let mut revoked = observed.cluster.as_ref().clone();
-    revoked.spec.base = revoked.spec_to_accept().with_revocations(&observed.requested.spec)?;
+    revoked.spec = revoked.spec_to_accept().with_revocations(&observed.requested.spec)?;
     let in_use = &observed.summary.brokers_in_use;
     let cluster = validate::resolve(&revoked, &context.defaults, &observed.sets, in_use).ok()?;
     let problems =
@@ -119,9 +119,8 @@ async fn first_spec(
     let (mut spec, blocked) =
         (requested.spec_to_accept(), check_scale_down(handle, requested, &cluster).err());
     if blocked.is_some() {
-        let base = &mut spec.base;
         let counts =
-            [&mut base.brokers].into_iter().chain(base.pools.iter_mut().map(|pool| &mut pool.brokers));
+            [&mut spec.brokers].into_iter().chain(spec.pools.iter_mut().map(|pool| &mut pool.brokers));
         for (count, running) in counts.zip(&cluster.pools.wanted) {
             *count = running.ids.end.saturating_sub(running.ids.start);
         }
@@ -173,7 +172,7 @@ fn check_scale_down(
     if !cluster.scale_down_blocked() {
         return Ok(());
     }
-    let blockers = handle.state().controller.scale_down_blockers(&Cluster::from(&requested.to_base()));
+    let blockers = handle.state().controller.scale_down_blockers(&Cluster::from(requested));
     let summary = Summary {
         staying: i32::try_from(blockers.staying).unwrap_or(i32::MAX),
         stuck: blockers.too_wide.into_iter().take(MAX_NAMED_TOPICS).collect(),

@@ -181,7 +181,7 @@ fn accepted_condition(state: &State) -> Option<Condition> {
 
 /// Copies the results of the steps that failed or did not run from the previous status into `wanted`.
 fn keep_previous_fields(cluster: &KafkaCluster, findings: &ReconcileResult, wanted: &mut KafkaClusterStatus) {
-    let before = cluster.status.clone().unwrap_or_default().base;
+    let before = cluster.status.clone().unwrap_or_default();
     let mut kept = vec![UPGRADED, SPEC_APPLIED, VOLUMES_RESIZED, LISTENERS];
     kept.retain(|type_| !findings.evaluated.contains(type_));
     wanted.conditions.extend(before.conditions.into_iter().filter(|it| kept.contains(&it.type_.as_str())));
@@ -322,7 +322,7 @@ fn status(
         token_endpoint: None,
         routes: Vec::new(),
     };
-    KafkaClusterStatus::from(milena_crds::KafkaClusterStatus {
+    KafkaClusterStatus {
         conditions: iter::once(ready_condition(cluster, verdict))
             .chain(log_directories_condition(cluster, &summary.with_offline_partitions))
             .chain(damage_condition(cluster, &summary.damage))
@@ -368,7 +368,7 @@ fn status(
         replacing: findings.replacement.replacing.clone(),
         missing_topics: summary.missing,
         carried_out: cluster.carried_out().cloned().unwrap_or_default(),
-    })
+    }
 }
 
 fn ready_condition(cluster: &KafkaCluster, verdict: &Readiness) -> Condition {
@@ -443,7 +443,7 @@ fn suggest_restore_id(cluster: &KafkaCluster) -> String {
 /// The condition is set once the operator and all running brokers have registered their keys in that object.
 /// It stays set from then on, even while a starting broker has not registered its key yet.
 fn members_condition(cluster: &KafkaCluster, summary: &Summary) -> Option<Condition> {
-    (summary.has_all_members || members::are_known(&cluster.to_base())).then(|| {
+    (summary.has_all_members || members::are_known(cluster)).then(|| {
         let object = members::object_name(&cluster.name_any());
         let message = format!(
             "brokers and the operator authenticate each other with the keys in the KafkaPartitions {object}"

@@ -180,7 +180,7 @@ impl Steps<'_> {
     async fn keep_existing_services_routed(&mut self) {
         let Self { context, observed, .. } = *self;
         let mut bare = observed.cluster.as_ref().clone();
-        bare.spec = KafkaClusterSpec::new(0, bare.spec.base.storage).into();
+        bare.spec = KafkaClusterSpec::new(0, bare.spec.storage);
         if let Ok(mut cluster) = validate::resolve(&bare, &context.defaults, &observed.sets, &BTreeSet::new())
         {
             cluster.pools.pods = observed.sets.pod_names();

@@ -181,7 +181,7 @@ impl State {
                 self.controller.remove_chunk(chunk);
             }
         }
-        self.controller.apply_cluster(self.cluster.as_ref().map(|it| Cluster::from(&it.to_base())));
+        self.controller.apply_cluster(self.cluster.as_deref().map(Cluster::from));
         let rebalance = self.cluster.as_ref().and_then(|cluster| cluster.annotations().get(names::REBALANCE));
         self.controller.request_rebalance(rebalance.map(String::as_str));
         if !self.planned

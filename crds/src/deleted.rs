@@ -33,7 +33,7 @@ pub struct DeletedTopic {
     pub deleted: Time,
     /// Spec of the KafkaTopic.
     pub spec: KafkaTopicSpec,
-    /// Partitions with a custom replica count, in the format of [`crate::own::OwnReplicas`].
+    /// Partitions with a custom replica count, in the format of [`crate::own_replicas::OwnReplicas`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub own_replicas: Option<String>,
     /// Partitions excluded from load balancing, in the format of [`crate::balance::Pinned`].
@@ -58,14 +58,9 @@ pub struct DeletedTopic {
     /// a backup.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub copied: bool,
-}
-
-/// A further field of a serialized [`DeletedTopic`]. Adding it to that struct would break the public API.
-#[derive(Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct Owner {
-    #[serde(skip_serializing_if = "Option::is_none")]
-    owner_namespace: Option<String>,
+    /// The namespace that may restore the topic, if its KafkaTopic was a [delegate](crate::namespaces).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub owner_namespace: Option<String>,
 }
 
 impl DeletedTopic {
@@ -79,27 +74,6 @@ impl DeletedTopic {
     #[must_use]
     pub fn text(&self) -> Option<String> {
         serde_json::to_string(self).ok()
-    }
-
-    /// Serializes the record together with the namespace that may restore the topic, if its KafkaTopic was a
-    /// [delegate](crate::namespaces). Releases up to 0.2.1 ignore that field.
-    #[must_use]
-    pub fn text_with_owner(&self, owner_namespace: Option<&str>) -> Option<String> {
-        #[derive(Serialize)]
-        struct Record<'a> {
-            #[serde(flatten)]
-            topic: &'a DeletedTopic,
-            #[serde(flatten)]
-            owner: Owner,
-        }
-        let owner = Owner { owner_namespace: owner_namespace.map(str::to_owned) };
-        serde_json::to_string(&Record { topic: self, owner }).ok()
-    }
-
-    /// Returns the namespace that [`Self::text_with_owner`] stored in a record.
-    #[must_use]
-    pub fn read_owner(text: &str) -> Option<String> {
-        serde_json::from_str::<Owner>(text).ok()?.owner_namespace
     }
 
     /// Returns the Kafka topic name.
@@ -186,17 +160,18 @@ mod tests {
             partitions: [(1, "replicas=0".to_owned())].into(),
             held: BTreeSet::new(),
             copied: false,
+            owner_namespace: None,
         };
         assert_eq!(DeletedTopic::read(&topic.text().unwrap()), Some(topic.clone()));
         assert_eq!(topic.name(), "Orders.v1");
         assert_eq!(topic.annotations(id)[names::TOPIC_ID], id.to_string());
         assert_eq!(DeletedTopic::read("replicas=0"), None);
 
-        assert_eq!(topic.text_with_owner(None), topic.text());
-        assert_eq!(DeletedTopic::read_owner(&topic.text().unwrap()), None);
-        let owned = topic.text_with_owner(Some("shop")).unwrap();
-        assert_eq!(DeletedTopic::read_owner(&owned).as_deref(), Some("shop"));
-        assert_eq!(DeletedTopic::read(&owned), Some(topic));
+        let owned = DeletedTopic { owner_namespace: Some("shop".to_owned()), ..topic.clone() };
+        let stored =
+            topic.text().unwrap().replace("\"replicas=0\"}", "\"replicas=0\"},\"ownerNamespace\":\"shop\"");
+        assert_eq!(owned.text().unwrap(), stored);
+        assert_eq!(DeletedTopic::read(&stored), Some(owned));
     }
 
     #[test]

@@ -1,7 +1,5 @@
-//! Reads the facts that releases up to 0.2.1 recorded only in the text of a message. Call these functions only
-//! if the data that replaces the text is absent.
-//!
-//! Operators of those releases search for the same text, so it is still written.
+//! Reads the facts that a stored status may have only in the text of a message. Call these functions only if the
+//! data that replaces the text is absent.
 
 use uuid::Uuid;
 

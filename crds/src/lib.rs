@@ -25,7 +25,7 @@ pub mod mirror;
 pub mod moves;
 pub mod names;
 pub mod namespaces;
-pub mod own;
+pub mod own_replicas;
 pub mod partition;
 pub mod partitions;
 pub mod restore;

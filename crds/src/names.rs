@@ -80,7 +80,7 @@ pub const REASSIGN: &str = "milena.dev/reassign";
 /// Annotation of a KafkaTopic: the replica assignment for new partitions, see [`crate::moves::Moves`]. The
 /// operator removes it once they exist.
 pub const ASSIGN: &str = "milena.dev/assign";
-/// Annotation of a KafkaTopic: partitions with a custom replica count, see [`crate::own::OwnReplicas`]. The
+/// Annotation of a KafkaTopic: partitions with a custom replica count, see [`crate::own_replicas::OwnReplicas`]. The
 /// operator removes it when `spec.replicas` changes.
 pub const OWN_REPLICAS: &str = "milena.dev/own-replicas";
 /// Annotation of a KafkaTopic: partitions excluded from load balancing, see [`crate::balance::Pinned`]. The
@@ -171,8 +171,7 @@ pub const WITHDRAWN: &str = "milena.dev/withdrawn";
 /// Annotation of a broker's Lease: the version of the `milena-cluster-protocol` protocol that it supports.
 pub const INTERNAL_VERSION: &str = "milena.dev/internal-version";
 /// Annotation of a broker's Lease: the port and key for connections from other brokers and the operator, in
-/// the format that the crate `milena-cluster-protocol` defines. Brokers that run Milena's first release do not set
-/// it.
+/// the format that the crate `milena-cluster-protocol` defines.
 pub const INTERNAL_ENDPOINT: &str = "milena.dev/internal-endpoint";
 /// Annotation of a broker's Lease, written by the operator: the key with which the broker authenticates the
 /// operator.

@@ -117,8 +117,7 @@ impl KafkaPartitionsSpec {
             topic.held.extend(topic.partitions.keys());
             topic.copied |= is_copy;
             topic.deleted = restored.cloned().unwrap_or(topic.deleted);
-            let owner = DeletedTopic::read_owner(text);
-            if let Some(held) = topic.text_with_owner(owner.as_deref()) {
+            if let Some(held) = topic.text() {
                 *text = held;
             }
         }

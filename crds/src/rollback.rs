@@ -14,10 +14,6 @@ use crate::settings::{Config, retention};
 pub const ACCEPT_RESTORE: &str = "milena.dev/accept-restore";
 /// Annotation of a broker's Lease: its [`RollbackReport`] as JSON.
 pub const REPORT: &str = "milena.dev/rollback";
-/// Start of a broker's `ObjectStorage` message while it serves no clients, because it cannot look for backups.
-/// Operators up to 0.2.1 depend on this wording.
-pub const BACKUPS_UNKNOWN: &str =
-    "this cluster is new, and starts once it has checked its bucket for backups";
 /// The key of the KafkaCluster in maps whose other keys are topic IDs.
 pub const CLUSTER: Uuid = Uuid::nil();
 /// Maximum number of topics per list in a Lease. Every renewal rewrites the whole Lease.
@@ -27,7 +23,6 @@ const MAX_IN_MESSAGE: usize = 20;
 
 /// Retention configs for one revision of a KafkaTopic or KafkaCluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Revision {
     /// Name of the topic or cluster.
     pub name: String,
@@ -42,7 +37,6 @@ pub struct Revision {
 /// The differences between the resources and the state that one or more brokers last acted on.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-#[non_exhaustive]
 pub struct RollbackReport {
     /// The value of [`ACCEPT_RESTORE`] that accepts the resources, or 0 if nothing needs acceptance. It exceeds
     /// all earlier values, so an annotation from a backup or from Git accepts nothing.

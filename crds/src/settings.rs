@@ -5,6 +5,7 @@
 //! generate the CRD schema and docs/reference/configuration.md.
 
 mod broker;
+mod cluster_defaults;
 pub mod connection_rates;
 pub(crate) mod deserialize;
 mod docs;
@@ -19,7 +20,6 @@ pub mod retention;
 mod row;
 mod schema;
 mod topic;
-mod usual;
 
 #[cfg(test)]
 mod tests;
@@ -29,6 +29,7 @@ use std::collections::BTreeMap;
 use crate::ConfigValue;
 
 pub use broker::BROKER_SETTINGS;
+pub use cluster_defaults::cluster_defaults;
 pub use docs::settings_page;
 pub use dynamic::{Scope, check_dynamic, check_own_config};
 pub use effective::{Config, Effective, Layer, Source, effective, own_synonyms, synonyms};
@@ -43,7 +44,6 @@ pub(crate) use schema::{
     broker_config_schema, groups_config_schema, per_broker_config_schema, topic_config_schema,
 };
 pub use topic::{RECORD_NAME_STRATEGY, TOPIC_NAME_STRATEGY, TOPIC_RECORD_NAME_STRATEGY, TOPIC_SETTINGS};
-pub use usual::usual;
 
 /// Maximum length of a config value, in bytes. Kafka has the same limit.
 pub const MAX_VALUE: usize = 32_767;

@@ -215,13 +215,13 @@ impl KafkaTopic {
     /// Returns the condition reason and message for spec changes that cannot be applied to a topic that has
     /// `partitions` partitions. Returns `None` if there are none, or if the topic does not exist yet.
     #[must_use]
-    pub fn unapplied_spec(&self, partitions: i32) -> Option<(&'static str, String)> {
+    pub fn unapplied_spec(&self, partitions: i32) -> Option<(Reason, String)> {
         let (cluster, name, spec) = (self.cluster_name(), self.topic_name(), &self.spec);
         let mut all = Vec::new();
         if spec.cluster != cluster {
             let message = format!("spec.cluster is {}, but the topic belongs to {cluster}", spec.cluster);
             all.push((
-                Reason::ClusterStays.as_str(),
+                Reason::ClusterStays,
                 format!("{message}: revert it, and create a new KafkaTopic to use another cluster"),
             ));
         }
@@ -229,7 +229,7 @@ impl KafkaTopic {
             let message =
                 format!("spec.topicName is {}, but the topic is named {name}", self.requested_name());
             all.push((
-                Reason::NameStays.as_str(),
+                Reason::NameStays,
                 format!("{message}: revert it, and create a new KafkaTopic to use another name"),
             ));
         }
@@ -237,7 +237,7 @@ impl KafkaTopic {
         if requested < partitions {
             let message = format!("spec.partitions is {requested}, but the topic has {partitions}");
             all.push((
-                Reason::PartitionsStay.as_str(),
+                Reason::PartitionsStay,
                 format!("{message}: the partition count cannot be reduced, so revert it"),
             ));
         } else if requested > partitions && names::is_internal(name) {
@@ -245,7 +245,7 @@ impl KafkaTopic {
                 format!("spec.partitions is {requested}, but this internal topic keeps {partitions}");
             let why = "changing the count would move groups and transactions to other coordinators, so \
                  revert it";
-            all.push((Reason::PartitionsStay.as_str(), format!("{message}: {why}")));
+            all.push((Reason::PartitionsStay, format!("{message}: {why}")));
         }
         let (reason, _) = all.first().filter(|_| partitions > 0)?;
         Some((*reason, all.iter().map(|(_, message)| message.as_str()).collect::<Vec<_>>().join("; ")))
@@ -287,7 +287,7 @@ mod tests {
         ] {
             let served = topic(spec, true);
             assert_eq!((served.cluster_name(), served.topic_name()), ("demo", "a"), "{spec}");
-            assert_eq!(served.unapplied_spec(3).map(|(reason, _)| reason), differs, "{spec}");
+            assert_eq!(served.unapplied_spec(3).map(|(reason, _)| reason.as_str()), differs, "{spec}");
             let new = topic(spec, false);
             assert_eq!(
                 (new.cluster_name(), new.topic_name(), new.unapplied_spec(0)),

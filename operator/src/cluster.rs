@@ -42,7 +42,6 @@ use kube::core::DynamicObject;
 use milena_crds::accepted::Accepted;
 use milena_crds::names;
 use milena_crds::v1alpha1::{KafkaCluster, KafkaClusterSpec};
-use milena_reasons::Reason;
 use tokio::time::timeout;
 use tracing::Instrument as _;
 
@@ -152,7 +151,7 @@ struct ReconcilerState {
     applied: HashMap<OwnedName, diff::Applied>,
     dry_run: admission::LastDryRun,
     roll: roll::Waiting,
-    last_reason: Option<Reason>,
+    last_events: status::LastEvents,
     listeners: listeners::ListenersState,
     upgrade: upgrade::UpgradeState,
     volumes: volumes::ClaimCache,
@@ -231,7 +230,7 @@ async fn reconcile(
 
     // Poll, because the cause of a refusal may be something that is not watched, such as an admission policy.
     findings.check_again_in(findings.failures.problems.first().map(|_| POLL_INTERVAL));
-    status::report(handle, context, &reviewed, findings, &mut saved.last_reason).await
+    status::report(handle, context, &reviewed, findings, &mut saved.last_events).await
 }
 
 fn log_error(handle: &Handle, error: &Error) {

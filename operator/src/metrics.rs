@@ -5,6 +5,7 @@ mod resources;
 use std::fmt;
 use std::time::Duration;
 
+use milena_reasons::Reason;
 use milena_telemetry::TimeHistogram;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeLabelSet, EncodeMetric, text};
@@ -126,14 +127,17 @@ impl Metrics {
     }
 
     /// Counts one Event about topics or partitions, such as an election, a restart or data loss.
-    pub fn record_event(&self, reason: &'static str) {
-        self.notes.get_or_create(&EventLabels { reason }).inc();
+    pub fn record_event(&self, reason: Reason) {
+        self.notes.get_or_create(&EventLabels { reason: reason.as_str() }).inc();
     }
 
     /// Counts partitions whose leader changed.
-    pub fn record_elections(&self, reason: &'static str, partitions: usize) {
+    pub fn record_elections(&self, reason: Reason, partitions: usize) {
         let partitions = u64::try_from(partitions).unwrap_or(u64::MAX);
-        self.elections.get_or_create(&ElectionLabels { reason }).inc_by(partitions);
+        self.elections.get_or_create(&ElectionLabels { reason: reason.as_str() }).inc_by(partitions);
+        if reason == Reason::UncleanElection {
+            self.unclean_leader_elections.inc_by(partitions);
+        }
     }
 
     /// Sets a cluster's total, offline and under-replicated partition counts. None removes all gauges of the
@@ -260,9 +264,9 @@ mod tests {
         metrics.record_reconcile("cluster", true, Duration::ZERO);
         metrics.record_write("PATCH", "kafkatopics/status");
         metrics.record_watch_event("kafkatopics");
-        metrics.record_event("LeadersElected");
+        metrics.record_event(Reason::LeadersElected);
         metrics.leader.set(1);
-        metrics.record_elections("LeadersElected", 3);
+        metrics.record_elections(Reason::LeadersElected, 3);
         metrics.set_partition_counts("default", "demo", Some([6, 1, 2]));
         metrics.set_held_partitions("default", "demo", 4);
         metrics.set_reassignment_counts("default", "demo", [2, 5, 700]);

@@ -153,11 +153,11 @@ impl Task<'_> {
         }
         let now = self.now();
         let step = self.rounds.step(&self.handle.state().controller, &wanted, &records, &self.reports, now);
-        let MirrorStep { records, switches, statuses, notes, next_look: next_check, is_hurried } = step;
+        let MirrorStep { records, switches, statuses, events, next_look: next_check, is_hurried } = step;
         self.records.write(self.context, cluster, &records, !switches.is_empty()).await?;
         self.handle.state().controller.permit_switches(switches);
         self.apply_records(&records);
-        statuses::publish_events(self.context, self.handle, notes);
+        statuses::publish_events(self.context, self.handle, events);
         if !is_hurried {
             self.statuses.write(self.context, self.handle, objects, statuses).await?;
         }

@@ -20,7 +20,7 @@ use std::time::Duration;
 use backon::{BackoffBuilder as _, ExponentialBuilder};
 use k8s_openapi::jiff::Timestamp;
 use milena_controller::lease::Instant;
-use milena_controller::{Brokers, Plan};
+use milena_controller::{Brokers, ElectionReport, Event, Plan};
 use milena_crds::v1alpha1::KafkaCluster;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -147,20 +147,21 @@ impl Task {
         let apply_exits = || exits::apply_queued(&self.handle, &mut self.exits, self.clock.now());
         let confirmations = self.liveness.confirm_live_brokers(&self.last_brokers, apply_exits).await;
         let Some((plan, PlanBasis { cluster, versions })) = self.plan(confirmations) else { return true };
-        let is_idle = plan.chunks.is_empty();
-        self.report(cluster.as_deref(), &plan);
+        let is_idle = plan.partitions.is_empty();
+        self.publish_events(cluster.as_deref(), &plan.events);
         self.statuses.put(plan.topics);
         let Some(cluster) = cluster else { return true };
         let (context, handle) = (&self.context, &self.handle);
         self.liveness.mark_dead_brokers();
-        let results = write::write_all(context, handle, &cluster, plan.chunks, versions, &plan.runs).await;
+        let results =
+            write::write_all(context, handle, &cluster, plan.partitions, versions, &plan.runs).await;
         let is_refused = write::is_refused(&results);
         let stored = handle.state().controller.report_stored_elections();
-        self.report(Some(&cluster), &stored);
+        self.report_elections(Some(&cluster), &stored);
         let mut wait = Duration::ZERO;
         let mut errors = results.into_iter().filter_map(Result::err).peekable();
         context.metrics.record_reconcile("partitions", errors.peek().is_none(), begun.elapsed());
-        if !is_idle && !stored.elections.is_empty() && errors.peek().is_none() {
+        if !is_idle && !stored.partitions.is_empty() && errors.peek().is_none() {
             context.metrics.election_time.observe(begun.elapsed());
         }
         for error in errors {
@@ -220,30 +221,34 @@ impl Task {
         if !state.planned {
             let status = state.cluster.as_ref().and_then(|cluster| cluster.status.as_ref());
             let moved = status.map_or(0, |status| status.partitions_moved);
-            state.controller.take_over(usize::try_from(moved).unwrap_or_default());
+            state.controller.activate(usize::try_from(moved).unwrap_or_default());
         }
         state.apply_rollback_reports();
         // A write that timed out may have taken effect since, and the plan may replace its elections.
         let late = state.controller.report_stored_elections();
         let (mut plan, versions) = state.plan(now_in_seconds());
-        annotations::start_removals(&self.context, &handle, state, &mut plan);
         let (summary, first) = (summarize(state), !std::mem::replace(&mut state.planned, true));
+        annotations::start_removals(&self.context, &handle, state, &mut plan, summary.rebalance.clone());
         self.summary.publish(&self.context, &self.handle, summary, first, now);
         let cluster = state.cluster.clone();
         drop(guard);
-        self.report(cluster.as_deref(), &late);
+        self.report_elections(cluster.as_deref(), &late);
         Some((plan, PlanBasis { cluster, versions }))
     }
 
-    /// Publishes a plan's Events and metrics.
-    fn report(&self, cluster: Option<&KafkaCluster>, plan: &Plan) {
-        self.events.put(&self.handle, cluster, plan);
-        for note in &plan.notes {
-            self.context.metrics.record_event(note.reason);
+    /// Publishes and counts the controller's Events.
+    fn publish_events(&self, cluster: Option<&KafkaCluster>, events: &[Event]) {
+        self.events.put(&self.handle, cluster, events);
+        for event in events {
+            self.context.metrics.record_event(event.reason);
         }
-        self.context.metrics.unclean_leader_elections.inc_by(plan.unclean_elections);
-        for (reason, partitions) in &plan.elections {
-            self.context.metrics.record_elections(reason, *partitions);
+    }
+
+    /// Publishes the Events and metrics of stored elections.
+    fn report_elections(&self, cluster: Option<&KafkaCluster>, report: &ElectionReport) {
+        self.publish_events(cluster, &report.events);
+        for (reason, partitions) in &report.partitions {
+            self.context.metrics.record_elections(*reason, *partitions);
         }
     }
 

@@ -19,7 +19,7 @@ use milena_crds::namespaces::{self, NamespaceRights};
 use milena_crds::schema::Compatibility;
 use milena_crds::v1alpha1::KafkaCluster;
 use milena_crds::{KafkaSchema, names};
-use milena_reasons::{Reason, Relayed};
+use milena_reasons::Reason;
 
 use crate::broker_client::BrokerClient;
 use crate::brokers::Process;
@@ -218,7 +218,7 @@ impl SchemasReconciler {
             if !self.permits.contains_key(namespace) {
                 let refusal =
                     check_namespace(&self.context, &self.cluster, cluster.cloned(), namespace).await?;
-                let refusal = refusal.map(|it| Outcome::refused(it.reason.as_str(), it.message));
+                let refusal = refusal.map(|it| Outcome::refused(it.reason, it.message));
                 let permit =
                     Permit { of_cluster: of_cluster.clone(), until: now + NAMESPACE_CHECK_TTL, refusal };
                 self.permits.insert(namespace.to_owned(), permit);
@@ -266,7 +266,7 @@ impl SchemasReconciler {
                         "the KafkaCluster {name} has no schema registry: add schemaRegistry: {{}} to its \
                          spec"
                     );
-                    Some(Outcome::refused(Reason::NoRegistry.as_str(), message))
+                    Some(Outcome::refused(Reason::NoRegistry, message))
                 } else if namespace != *home && !has_any_right {
                     refuse_foreign_subject(&subject, &namespace, owns)
                 } else {
@@ -277,7 +277,7 @@ impl SchemasReconciler {
                     "the KafkaSchema {owner} already uses the subject {subject}: change the schema there, \
                      or delete one of the two"
                 );
-                Outcome::refused(Reason::SubjectTaken.as_str(), message)
+                Outcome::refused(Reason::SubjectTaken, message)
             };
             match refusal.or_else(|| owners.get(&subject).map(taken)) {
                 Some(refusal) => drop(refusals.insert(name_of(object), refusal)),
@@ -338,7 +338,7 @@ impl SchemasReconciler {
         let Some(updated) = self.context.update_status(object, &wanted).await? else { return Ok(()) };
         self.schemas.record_write(updated);
         let (type_, reason) = match outcome {
-            Outcome::Registered { is_new: true, .. } => (EventType::Normal, Reason::Registered.as_str()),
+            Outcome::Registered { is_new: true, .. } => (EventType::Normal, Reason::Registered),
             Outcome::Refused { reason, .. } => (EventType::Warning, *reason),
             _ => return Ok(()),
         };
@@ -346,7 +346,7 @@ impl SchemasReconciler {
         // reason and action are merged into a series that keeps only the first message.
         let action = format!("Register-{}", object.metadata.generation.unwrap_or_default());
         let message = wanted.conditions.into_iter().map(|condition| condition.message).collect();
-        self.context.publish_event(&object.object_ref(&()), type_, Relayed(reason), &action, message).await;
+        self.context.publish_event(&object.object_ref(&()), type_, reason, &action, message).await;
         Ok(())
     }
 }

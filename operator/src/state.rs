@@ -331,9 +331,7 @@ impl Clusters {
             Change::Listed | Change::Broken => return,
         };
         self.change(&name, |state| {
-            state
-                .brokers
-                .set_members_known(object.as_ref().is_some_and(|it| members::are_known(it)));
+            state.brokers.set_members_known(object.as_ref().is_some_and(|it| members::are_known(it)));
             if let Some(cluster) = &object {
                 state.back_up_cluster(cluster);
             }

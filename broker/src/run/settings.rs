@@ -200,7 +200,7 @@ mod tests {
     fn only_dynamic_configs_apply_without_restart() {
         let mut started = started(&[(DYNAMIC, "1"), (RESTART, "50")], &[]);
         let changed = image(&[(DYNAMIC, "2"), (RESTART, "60")], &[]);
-        let values = started.layers(1, &changed).in_force();
+        let values = started.layers(1, &changed).effective();
         assert_eq!((values.text(DYNAMIC), values.text(RESTART)), ("2", "50"));
         assert_eq!(started.new_keys_needing_restart(&changed), [RESTART]);
         assert!(started.new_keys_needing_restart(&changed).is_empty());
@@ -210,7 +210,7 @@ mod tests {
     fn config_file_applies_while_api_server_is_down() {
         let start = |image: &ClusterImage| {
             let started = started(&[(RESTART, "60")], &[]).in_cluster(image);
-            started.layers(1, image).in_force().text(RESTART).to_owned()
+            started.layers(1, image).effective().text(RESTART).to_owned()
         };
         let published = image(&[(RESTART, "70")], &[]);
         assert_eq!(start(&published), "70", "somebody has written another ConfigMap");
@@ -224,23 +224,23 @@ mod tests {
         const OFFSETS: &str = "offsets.retention.minutes";
         let started = started(&[(HOURS, "1"), (OFFSETS, "1")], &[]);
         let current = image(&[(HOURS, "720"), (OFFSETS, "99")], &[]);
-        assert_eq!(started.layers(1, &current).in_force().text(HOURS), "720");
+        assert_eq!(started.layers(1, &current).effective().text(HOURS), "720");
         let cached = ClusterImage { from_memory: true, ..current };
-        assert_eq!(started.in_cluster(&cached).layers(1, &cached).in_force().text(OFFSETS), "99");
+        assert_eq!(started.in_cluster(&cached).layers(1, &cached).effective().text(OFFSETS), "99");
     }
 
     #[test]
     fn a_setting_that_is_taken_out_goes_back_to_its_default() {
         let started = started(&[(DYNAMIC, "1")], &[]);
-        assert!(started.layers(1, &image(&[], &[])).in_force().all().is_empty());
-        assert_eq!(started.layers(1, &ClusterImage::default()).in_force().text(DYNAMIC), "1");
+        assert!(started.layers(1, &image(&[], &[])).effective().all().is_empty());
+        assert_eq!(started.layers(1, &ClusterImage::default()).effective().text(DYNAMIC), "1");
     }
 
     #[test]
     fn per_broker_config_overrides_cluster_config_and_command_line() {
         let started = started(&[(RESTART, "50")], &[(DYNAMIC, "7"), (RESTART, "70")]);
         let text = |broker, image: &ClusterImage, name: &str| {
-            started.layers(broker, image).in_force().text(name).to_owned()
+            started.layers(broker, image).effective().text(name).to_owned()
         };
         let both = image(&[(DYNAMIC, "2")], &[(DYNAMIC, "3")]);
         assert_eq!((text(1, &both, DYNAMIC), text(2, &both, DYNAMIC)), ("3".into(), "2".into()));
@@ -251,7 +251,7 @@ mod tests {
     fn invalid_config_entry_does_not_affect_others() {
         let layers =
             started(&[], &[]).layers(1, &image(&[(DYNAMIC, "2"), ("log.segment.bytes", "none")], &[]));
-        assert_eq!(layers.in_force().text(DYNAMIC), "2");
+        assert_eq!(layers.effective().text(DYNAMIC), "2");
 
         let group =
             config(&[("consumer.session.timeout.ms", "50000"), ("consumer.heartbeat.interval.ms", "no")]);

@@ -71,6 +71,7 @@ impl Partitions<'_> {
         let (_, state) = self.led(id, 1);
         let record = DeletedTopic {
             copied: false,
+            owner_namespace: None,
             object: topic.metadata.name.clone().unwrap(),
             uid: topic.own_id().unwrap(),
             deleted: topic.metadata.creation_timestamp.clone().unwrap(),

@@ -9,7 +9,6 @@ use milena_archive::{
     catalog::{Claim, list_restore_points, show_time},
 };
 use milena_control::BrokerReport;
-use milena_crds::rollback::BACKUPS_UNKNOWN;
 use milena_node::node::Node;
 use milena_reasons::Reason;
 use tokio::time::{sleep, timeout};
@@ -45,7 +44,12 @@ pub(super) async fn wait_for_own_prefix(storage: &Storage, node: &Node) -> Resul
             Err(_) if storage.claimant.is_none() => break,
             Err(error) => {
                 let (reason, cause) = bucket_problem(&error);
-                (reason, format!("{BACKUPS_UNKNOWN}: {cause}"))
+                (
+                    reason,
+                    format!(
+                        "this cluster is new, and starts once it has checked its bucket for backups: {cause}"
+                    ),
+                )
             }
         };
         block(storage, node, problem)?;

@@ -28,7 +28,7 @@ macro_rules! broker_config {
 
             /// Parses the effective configuration from all layers.
             pub fn layered(layers: Layers) -> BrokerConfig {
-                let values = layers.in_force();
+                let values = layers.effective();
                 BrokerConfig {
                     $($field: <$type as Typed>::read(values.text($name)),)*
                     values: Arc::new(values),

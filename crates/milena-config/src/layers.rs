@@ -22,7 +22,7 @@ pub struct Layers {
 
 impl Layers {
     /// Returns the effective broker configs.
-    pub fn in_force(&self) -> Values {
+    pub fn effective(&self) -> Values {
         self.start.with(&self.all).with(&self.own)
     }
 

@@ -132,7 +132,7 @@ pub enum MinInSync {
     Set(usize),
     /// The cluster's default. It is capped at the replication factor minus 1, so that a default never blocks
     /// writes when one replica is down.
-    Usual(usize),
+    Default(usize),
 }
 
 impl MinInSync {
@@ -142,7 +142,7 @@ impl MinInSync {
         let set = own.get(NAME).or_else(|| broker.values.all().get(NAME));
         match set {
             Some(value) => MinInSync::Set(usize::read(value.as_str())),
-            None => MinInSync::Usual(usize::read(broker.values.text(NAME))),
+            None => MinInSync::Default(usize::read(broker.values.text(NAME))),
         }
     }
 
@@ -150,7 +150,7 @@ impl MinInSync {
     pub fn of(self, state: &PartitionState) -> usize {
         match self {
             MinInSync::Set(count) => count,
-            MinInSync::Usual(count) => state.default_min_in_sync(count),
+            MinInSync::Default(count) => state.default_min_in_sync(count),
         }
     }
 }
@@ -255,7 +255,7 @@ mod tests {
     fn defaults_are_kafkas() {
         let config = resolve(&[], &[]);
         assert_eq!(config.max_message_bytes, 1_048_588);
-        assert_eq!((config.min_in_sync, config.compression), (MinInSync::Usual(1), None));
+        assert_eq!((config.min_in_sync, config.compression), (MinInSync::Default(1), None));
         assert_eq!(config.log, LogConfig::default());
     }
 
@@ -275,11 +275,12 @@ mod tests {
 
     #[test]
     fn default_min_isr_is_below_the_replication_factor() {
-        let usual = settings::usual(3);
+        let defaults = settings::cluster_defaults(3);
         let min = |set: &[(&str, &str)], own: &[(&str, &str)], replicas: &str| {
             let config =
                 |pairs: &[(&str, &str)]| pairs.iter().map(|(n, v)| ((*n).to_owned(), (*v).into())).collect();
-            let broker = BrokerConfig::new(Values::new(config(set)).unwrap().with_cluster_defaults(&usual));
+            let broker =
+                BrokerConfig::new(Values::new(config(set)).unwrap().with_cluster_defaults(&defaults));
             let state = format!("replicas={replicas} leader=none leaderEpoch=0 partitionEpoch=0 isr= elr=");
             TopicConfig::resolve(&broker, &config(own)).min_in_sync.of(&state.parse().unwrap())
         };

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use kafka_protocol::ResponseError;
 use kube::ResourceExt as _;
-use milena_crds::{KafkaTopic, moves::Moves, names, own::OwnReplicas};
+use milena_crds::{KafkaTopic, moves::Moves, names, own_replicas::OwnReplicas};
 
 use crate::Refusal;
 

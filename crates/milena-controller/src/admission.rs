@@ -14,7 +14,6 @@ use crate::controller::{Controller, Inputs};
 
 /// The KafkaTopics that keep brokers from being removed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct ScaleDownBlockers {
     /// Number of brokers that would hold partitions.
     pub staying: usize,

@@ -7,7 +7,7 @@ use std::ops::Range;
 use milena_crds::KafkaTopic;
 use milena_crds::moves::Moves;
 use milena_crds::names;
-use milena_crds::own::OwnReplicas;
+use milena_crds::own_replicas::OwnReplicas;
 use milena_crds::partition::PartitionKey;
 use milena_reasons::Reason;
 use uuid::Uuid;
@@ -17,7 +17,7 @@ use crate::chunks::StoredPartition;
 use crate::moves::handled_annotation;
 use crate::placement::{Mobility, Model, Partition};
 use crate::placer::{TopicPlacer, Unplaced};
-use crate::plan::{HandledAnnotation, Note, Plan};
+use crate::plan::{Event, HandledAnnotation, Plan};
 use crate::status::TopicReadiness;
 use crate::writes::Writes;
 
@@ -124,10 +124,10 @@ pub(crate) fn finish_assignment(name: &str, object: &KafkaTopic, found: &[Stored
             Err(error) => Some(format!("is invalid: {error}")),
         };
     if let Some(why) = wrong {
-        plan.notes.push(Note {
+        plan.events.push(Event {
             topic: Some(name.to_owned()),
             warning: true,
-            reason: Reason::InvalidAssignment.as_str(),
+            reason: Reason::InvalidAssignment,
             message: format!("the annotation {} {why}", names::ASSIGN),
         });
     }
@@ -139,5 +139,6 @@ pub(crate) fn finish_assignment(name: &str, object: &KafkaTopic, found: &[Stored
             .is_some_and(|(named, state)| state.target() == *named)
     };
     let placed = found.iter().filter(is_placed).map(|found| found.partition).collect();
-    plan.answers.push(HandledAnnotation { placed, ..handled_annotation(name, object, names::ASSIGN, text) });
+    plan.handled_annotations
+        .push(HandledAnnotation { placed, ..handled_annotation(name, object, names::ASSIGN, text) });
 }

@@ -46,10 +46,10 @@ impl Controller {
         !claims.is_empty() && claims.iter().all(|name| of(name).as_deref() == Some(namespace))
     }
 
-    /// Returns the other namespace that a soft-deleted topic belonged to. Releases up to 0.2.1 did not record it.
+    /// Returns the other namespace that a soft-deleted topic belonged to. Stored records may lack it.
     #[must_use]
     pub fn deleted_topic_owner(&self, id: Uuid) -> Option<String> {
-        self.inputs.chunks.deleted().get(id)?.owner.clone()
+        self.inputs.chunks.deleted().get(id)?.topic.owner_namespace.clone()
     }
 
     /// Returns the current use of a topic id.

@@ -7,7 +7,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::SignedDuration;
 use milena_crds::balance::Balance;
 use milena_crds::restore::DeclaredRestore;
-use milena_crds::settings::{Config, broker_setting, effective, topic_setting, usual};
+use milena_crds::settings::{Config, broker_setting, cluster_defaults, effective, topic_setting};
 use milena_crds::{ConfigValue, KafkaCluster, KafkaTopic, deleted, names};
 use uuid::Uuid;
 
@@ -26,7 +26,7 @@ pub struct Cluster {
     /// The cluster's configuration.
     pub config: Config,
     /// Defaults for the keys that `config` does not set.
-    pub usual: Config,
+    pub defaults: Config,
     /// Whether to write each topic's id to an annotation of its KafkaTopic. The topic then keeps its id even
     /// if a backup restores only the KafkaTopics.
     pub names_ids: bool,
@@ -102,7 +102,7 @@ impl Cluster {
     /// Returns the default replication factor.
     fn default_replicas(&self) -> i32 {
         let name = "default.replication.factor";
-        let set = self.config.get(name).or_else(|| self.usual.get(name)).map(ConfigValue::as_str);
+        let set = self.config.get(name).or_else(|| self.defaults.get(name)).map(ConfigValue::as_str);
         let value = set.or_else(|| broker_setting(name)?.default);
         value.and_then(|value| value.trim().parse().ok()).unwrap_or(1)
     }
@@ -135,7 +135,7 @@ impl From<&KafkaCluster> for Cluster {
             names_ids: true,
             deleted_kept: deleted::kept_for(&object.spec.config),
             config: object.spec.config.clone(),
-            usual: usual(object.spec.broker_count()),
+            defaults: cluster_defaults(object.spec.broker_count()),
             missing: missing
                 .filter_map(|topic| Some((Uuid::parse_str(&topic.topic_id).ok()?, topic.since.clone())))
                 .collect(),

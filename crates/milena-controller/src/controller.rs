@@ -126,6 +126,8 @@ pub(crate) struct Planner {
     pub(crate) offered_topics: BTreeMap<Uuid, Uuid>,
     /// The statuses that are being written, by KafkaTopic name.
     pub(crate) sent_statuses: HashMap<String, KafkaTopicStatus>,
+    /// The KafkaTopics whose missing bucket has been reported in an Event.
+    pub(crate) reported_missing_bucket: BTreeSet<String>,
     /// The values of the `milena.dev/elect-leaders` annotation that were already handled, by KafkaTopic name.
     /// A value is kept until the write that removes it finishes, so that the request is not handled twice.
     pub(crate) sent_election_requests: HashMap<String, String>,
@@ -165,9 +167,9 @@ impl Controller {
         } else {
             self.planner.dirty.extend(self.planner.waiting.iter().cloned());
             let counts = |cluster: &Option<Cluster>| {
-                cluster
-                    .as_ref()
-                    .map(|cluster| (cluster.config.clone(), cluster.usual.clone(), cluster.restored.clone()))
+                cluster.as_ref().map(|cluster| {
+                    (cluster.config.clone(), cluster.defaults.clone(), cluster.restored.clone())
+                })
             };
             if counts(&self.inputs.cluster) != counts(&cluster) {
                 // The cluster config or the declaration of an etcd restore has changed. Elections depend on
@@ -198,7 +200,7 @@ impl Controller {
 
     /// Prepares this controller to become active. `moved` is the previous operator's count of completed
     /// reassignments.
-    pub fn take_over(&mut self, moved: usize) {
+    pub fn activate(&mut self, moved: usize) {
         self.planner.placer.reset(moved);
         self.inputs.chunks.take_completed_moves();
         // Forget the brokers' reports of topics that have logs on disk but no KafkaTopic. The reports may be
@@ -268,7 +270,7 @@ impl Controller {
 
     /// Applies the KafkaTopic that the API server returned for a write. Does nothing if the KafkaTopic has
     /// since been deleted or re-created.
-    pub fn take_topic_answer(&mut self, object: Arc<KafkaTopic>) {
+    pub fn apply_topic_response(&mut self, object: Arc<KafkaTopic>) {
         let known = object.metadata.name.as_ref().and_then(|name| self.inputs.topics.get(name));
         if known.is_some_and(|known| known.metadata.uid == object.metadata.uid) {
             self.apply_topic(object);
@@ -326,6 +328,7 @@ impl Controller {
         let Some(object) = self.forget(name) else { return };
         self.planner.sent_statuses.remove(name);
         self.planner.sent_election_requests.remove(name);
+        self.planner.reported_missing_bucket.remove(name);
         self.planner.dirty.remove(name);
         self.planner.waiting.remove(name);
         // Other KafkaTopics may specify the same Kafka topic name or topic id as the removed KafkaTopic.
@@ -416,9 +419,9 @@ impl Controller {
         }
     }
 
-    /// Schedules a KafkaTopic to be reconciled again after a failed attempt to remove an annotation from it.
-    /// The annotation held a request, such as for a leader election, that has been carried out.
-    pub fn answer_failed(&mut self, name: &str) {
+    /// Reports that the removal of a [`HandledAnnotation`](crate::HandledAnnotation) has finished, successfully
+    /// or not, so that the KafkaTopic is reconciled again.
+    pub fn annotation_removal_done(&mut self, name: &str) {
         self.planner.dirty.insert(name.to_owned());
     }
 

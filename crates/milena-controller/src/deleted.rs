@@ -21,7 +21,7 @@ use uuid::Uuid;
 
 use crate::controller::{Inputs, Planner};
 use crate::paused::is_paused;
-use crate::plan::{Note, Plan};
+use crate::plan::{Event, Plan};
 use crate::restore::ADOPTED;
 use crate::status::TopicReadiness;
 use crate::writes::Writes;
@@ -42,8 +42,6 @@ pub(crate) struct SoftDeletedTopic {
     /// The soft-deletion record from one of the topic's KafkaPartitions objects, without the partition
     /// states.
     pub(crate) topic: Arc<DeletedTopic>,
-    /// The namespace that owned the topic, if its KafkaTopic was a delegate.
-    pub(crate) owner: Option<String>,
     /// Number of the topic's partitions in each KafkaPartitions object.
     pub(crate) chunks: BTreeMap<u32, usize>,
 }
@@ -57,25 +55,23 @@ impl SoftDeletedTopics {
             self.touched.insert(topic.name().to_owned());
             self.names.entry(topic.name().to_owned()).or_default().insert(id);
             let topic = Arc::new(topic);
-            let owner = text.and_then(|text| DeletedTopic::read_owner(text));
-            let away = self.topics.entry(id).or_insert(SoftDeletedTopic {
-                topic: topic.clone(),
-                owner: owner.clone(),
-                chunks: BTreeMap::new(),
-            });
+            let deleted = self
+                .topics
+                .entry(id)
+                .or_insert(SoftDeletedTopic { topic: topic.clone(), chunks: BTreeMap::new() });
             // A topic can span several KafkaPartitions objects, and each of them stores the deletion time.
             // The times can differ, because after an etcd restore they are reset one object at a time. Use
             // the latest time.
-            if topic.deleted.0 > away.topic.deleted.0 {
-                (away.topic, away.owner) = (topic, owner);
+            if topic.deleted.0 > deleted.topic.deleted.0 {
+                deleted.topic = topic;
             }
-            away.chunks.insert(chunk, count);
+            deleted.chunks.insert(chunk, count);
             return;
         }
-        let Some(away) = self.topics.get_mut(&id) else { return };
-        away.chunks.remove(&chunk);
-        if away.chunks.is_empty() {
-            let name = away.topic.name().to_owned();
+        let Some(deleted) = self.topics.get_mut(&id) else { return };
+        deleted.chunks.remove(&chunk);
+        if deleted.chunks.is_empty() {
+            let name = deleted.topic.name().to_owned();
             self.topics.remove(&id);
             if let Some(ids) = self.names.get_mut(&name) {
                 ids.remove(&id);
@@ -98,7 +94,7 @@ impl SoftDeletedTopics {
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = (Uuid, &SoftDeletedTopic)> {
-        self.topics.iter().map(|(id, away)| (*id, away))
+        self.topics.iter().map(|(id, deleted)| (*id, deleted))
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -109,13 +105,13 @@ impl SoftDeletedTopics {
     /// number of the topic's partitions in it. The objects keep space free for these partitions in case the
     /// topic is restored.
     pub(crate) fn room(&self) -> impl Iterator<Item = (u32, usize)> {
-        self.topics.values().flat_map(|away| &away.chunks).map(|(chunk, count)| (*chunk, *count))
+        self.topics.values().flat_map(|deleted| &deleted.chunks).map(|(chunk, count)| (*chunk, *count))
     }
 
     /// Returns the most recently deleted topic with this name.
     fn last_named(&self, name: &str) -> Option<&SoftDeletedTopic> {
         let ids = self.names.get(name)?;
-        ids.iter().filter_map(|id| self.topics.get(id)).max_by_key(|away| away.topic.deleted.0)
+        ids.iter().filter_map(|id| self.topics.get(id)).max_by_key(|deleted| deleted.topic.deleted.0)
     }
 }
 
@@ -150,10 +146,10 @@ impl Planner {
     /// requested.
     pub(crate) fn expire_deleted_topics(&self, inputs: &Inputs, writes: &mut Writes<'_>, now: Timestamp) {
         let Some(cluster) = &inputs.cluster else { return };
-        for (id, away) in inputs.chunks.deleted().iter().filter(|(id, _)| !inputs.ids.contains_key(id)) {
-            let is_due = now >= inputs.kept_until(&away.topic.deleted);
+        for (id, deleted) in inputs.chunks.deleted().iter().filter(|(id, _)| !inputs.ids.contains_key(id)) {
+            let is_due = now >= inputs.kept_until(&deleted.topic.deleted);
             // A broker that needs disk space may not know that the topic was in use after a backup.
-            let is_requested = inputs.is_permanent_deletion(id, away.topic.uid);
+            let is_requested = inputs.is_permanent_deletion(id, deleted.topic.uid);
             if deletion::may_purge_topic(is_due, self.is_expiry_suspended(inputs, id))
                 || deletion::may_purge_topic(is_requested, inputs.rollback.missing.contains_key(&id))
                 || cluster.drop.contains(&id)
@@ -165,9 +161,9 @@ impl Planner {
 
     /// Returns when the next soft-deleted topic expires.
     pub(crate) fn next_expiry(&self, inputs: &Inputs) -> Option<Timestamp> {
-        let away = inputs.chunks.deleted().iter().filter(|(id, _)| !inputs.ids.contains_key(id));
-        let expiring = away.filter(|(id, _)| !self.is_expiry_suspended(inputs, *id));
-        expiring.map(|(_, away)| inputs.kept_until(&away.topic.deleted)).min()
+        let deleted = inputs.chunks.deleted().iter().filter(|(id, _)| !inputs.ids.contains_key(id));
+        let expiring = deleted.filter(|(id, _)| !self.is_expiry_suspended(inputs, *id));
+        expiring.map(|(_, deleted)| inputs.kept_until(&deleted.topic.deleted)).min()
     }
 }
 
@@ -223,12 +219,12 @@ impl Inputs {
     /// restore the soft-deleted topic.
     pub(crate) fn earlier_topic(&self, object: &KafkaTopic) -> Option<String> {
         let name = object.topic_name();
-        let away = self.chunks.deleted().last_named(name)?;
-        let until = self.cluster.as_ref().map(|_| self.kept_until(&away.topic.deleted))?;
+        let deleted = self.chunks.deleted().last_named(name)?;
+        let until = self.cluster.as_ref().map(|_| self.kept_until(&deleted.topic.deleted))?;
         Some(format!(
             "an earlier topic {name} was deleted at {} and can be restored until {until}. `milena topics restore {name}{}` \
              replaces this topic while it is empty; add `--as OTHER` to restore under another name",
-            away.topic.deleted.0,
+            deleted.topic.deleted.0,
             self.cli_flags()
         ))
     }
@@ -245,7 +241,7 @@ pub(crate) enum Undelete {
 }
 
 /// Adds an Event that lists the topics that were soft-deleted.
-pub(crate) fn note_deleted(mut topics: Vec<String>, inputs: &Inputs, now: Timestamp, plan: &mut Plan) {
+pub(crate) fn report_deleted(mut topics: Vec<String>, inputs: &Inputs, now: Timestamp, plan: &mut Plan) {
     let Some(first) = topics.first().cloned() else { return };
     let more = topics.len().saturating_sub(MAX_LISTED);
     topics.truncate(MAX_LISTED);
@@ -256,7 +252,7 @@ pub(crate) fn note_deleted(mut topics: Vec<String>, inputs: &Inputs, now: Timest
         inputs.kept_until(&Time(now)),
         inputs.cli_flags()
     );
-    plan.notes.push(Note { topic: None, warning: false, reason: Reason::TopicsDeleted.as_str(), message });
+    plan.events.push(Event { topic: None, warning: false, reason: Reason::TopicsDeleted, message });
 }
 
 impl Writes<'_> {
@@ -264,6 +260,7 @@ impl Writes<'_> {
     /// if it has no partitions.
     fn soft_delete(&mut self, id: Uuid, topic: &KafkaTopic, now: Timestamp) -> bool {
         let annotations = topic.metadata.annotations.as_ref();
+        let owner = annotations.and_then(|all| Some(namespaces::split(all.get(namespaces::DELEGATE_OF)?)?.0));
         let record = DeletedTopic {
             object: topic.metadata.name.clone().unwrap_or_default(),
             uid: topic.own_id().unwrap_or_default(),
@@ -277,11 +274,11 @@ impl Writes<'_> {
             partitions: BTreeMap::new(),
             held: BTreeSet::new(),
             copied: false,
+            owner_namespace: owner.map(str::to_owned),
         };
-        let owner = annotations.and_then(|all| Some(namespaces::split(all.get(namespaces::DELEGATE_OF)?)?.0));
         let chunks = self.chunks_of(id);
         !chunks.is_empty()
-            && chunks.into_iter().all(|chunk| soft_delete(self.object(chunk), id, record.clone(), owner))
+            && chunks.into_iter().all(|chunk| soft_delete(self.object(chunk), id, record.clone()))
     }
 
     /// Restores a soft-deleted topic's partition states, without leaders.
@@ -292,19 +289,15 @@ impl Writes<'_> {
     ///
     /// `is_outdated` is whether brokers know newer states, which must be recovered first (safety rule 13).
     fn undelete_states(&mut self, id: Uuid, is_mirrored: bool, is_outdated: bool) {
-        let chunks: Vec<u32> = self.deleted(id).iter().flat_map(|away| away.chunks.keys().copied()).collect();
+        let chunks: Vec<u32> =
+            self.deleted(id).iter().flat_map(|deleted| deleted.chunks.keys().copied()).collect();
         for chunk in chunks {
             undelete_states(self.object(chunk), id, is_mirrored, is_outdated);
         }
     }
 }
 
-fn soft_delete(
-    object: &mut KafkaPartitionsSpec,
-    id: Uuid,
-    mut record: DeletedTopic,
-    owner: Option<&str>,
-) -> bool {
+fn soft_delete(object: &mut KafkaPartitionsSpec, id: Uuid, mut record: DeletedTopic) -> bool {
     let is_its = |key: &String| key.parse::<PartitionKey>().ok().filter(|key| key.topic_id == id);
     let states =
         object.partitions.iter().filter_map(|(key, text)| Some((is_its(key)?.partition, text.clone())));
@@ -316,7 +309,7 @@ fn soft_delete(
     }
     record.held = object.held.keys().filter_map(|key| Some(is_its(key)?.partition)).collect();
     record.copied = object.held.iter().any(|(key, why)| why == COPIED && is_its(key).is_some());
-    let Some(text) = record.text_with_owner(owner) else { return false };
+    let Some(text) = record.text() else { return false };
     object.partitions.retain(|key, _| is_its(key).is_none());
     object.held.retain(|key, _| is_its(key).is_none());
     object.restorable.insert(id.to_string(), text);

@@ -13,9 +13,9 @@ use uuid::Uuid;
 use crate::chunks::Chunks;
 use crate::controller::{Controller, Inputs, Planner};
 use crate::election::{Election, ElectionReason};
-use crate::plan::{Note, Plan};
+use crate::election_report::ElectionTally;
+use crate::plan::{Event, Plan};
 use crate::preferred_leaders::MAX_ELECTIONS;
-use crate::tally::ElectionTally;
 
 /// A KafkaTopic's election annotation that was handled and must be removed. Call
 /// [`Controller::election_request_done`] after trying to remove it.
@@ -34,7 +34,7 @@ pub struct HandledElectionRequest {
 /// The leader elections to attempt in one call to [`Controller::plan`].
 #[derive(Debug, Default)]
 pub(crate) struct ElectionRequests {
-    wishes: HashMap<PartitionKey, ElectionRequest>,
+    by_partition: HashMap<PartitionKey, ElectionRequest>,
     /// Name and topic id of each KafkaTopic with an election annotation, and the parse error if it is
     /// invalid.
     topics: Vec<(String, Uuid, Option<String>)>,
@@ -45,7 +45,7 @@ pub(crate) struct ElectionRequests {
 impl ElectionRequests {
     /// Returns the type of election that was requested for a partition in its current leader epoch.
     fn current_kind(&self, ballot: &Election<'_>) -> Option<ElectionType> {
-        let request = self.wishes.get(&ballot.key)?;
+        let request = self.by_partition.get(&ballot.key)?;
         request.leader_epoch.is_none_or(|epoch| epoch == ballot.state.leader_epoch).then_some(request.kind)
     }
 
@@ -68,7 +68,7 @@ impl ElectionRequests {
 
     /// Returns the type of election that was explicitly requested for a partition, if any.
     pub(crate) fn kind(&self, key: PartitionKey) -> Option<ElectionType> {
-        self.wishes.get(&key).map(|request| request.kind)
+        self.by_partition.get(&key).map(|request| request.kind)
     }
 
     /// Returns whether the limit of automatic preferred leader elections was reached, so that more may be
@@ -122,7 +122,7 @@ impl Planner {
         for key in self.requested_elections.keys() {
             self.dirty_chunks.extend(inputs.chunks.chunks_of(key.topic_id));
         }
-        let mut pending = ElectionRequests { wishes: requests, ..ElectionRequests::default() };
+        let mut pending = ElectionRequests { by_partition: requests, ..ElectionRequests::default() };
         if inputs.cluster.is_none() {
             self.requested_elections.clear();
             return pending;
@@ -141,7 +141,7 @@ impl Planner {
                         topic_id: id,
                         partition: request.partition,
                     };
-                    pending.wishes.extend(requests.into_iter().map(|request| (key(&request), request)));
+                    pending.by_partition.extend(requests.into_iter().map(|request| (key(&request), request)));
                     pending.topics.push((name.clone(), id, None));
                     self.dirty_chunks.extend(inputs.chunks.chunks_of(id));
                 }
@@ -168,7 +168,7 @@ impl Planner {
         }
         unfinished.extend(tally.changed.keys());
         for (name, id, unread) in &requests.topics {
-            let election_requests = || requests.wishes.iter().filter(|(key, _)| key.topic_id == *id);
+            let election_requests = || requests.by_partition.iter().filter(|(key, _)| key.topic_id == *id);
             if election_requests().any(|(key, _)| unfinished.contains(key)) {
                 continue;
             }
@@ -177,10 +177,10 @@ impl Planner {
                 None => refused(election_requests(), &inputs.chunks, *id),
             };
             if let Some(message) = failed {
-                plan.notes.push(Note {
+                plan.events.push(Event {
                     topic: Some(name.clone()),
                     warning: true,
-                    reason: Reason::ElectionNotHeld.as_str(),
+                    reason: Reason::ElectionNotHeld,
                     message,
                 });
             }
@@ -188,7 +188,12 @@ impl Planner {
             let Some(text) = election_annotation(object).map(str::to_owned) else { continue };
             self.sent_election_requests.insert(name.clone(), text.clone());
             let uid = object.metadata.uid.clone();
-            plan.wishes.push(HandledElectionRequest { name: name.clone(), uid, text, refused });
+            plan.handled_election_requests.push(HandledElectionRequest {
+                name: name.clone(),
+                uid,
+                text,
+                refused,
+            });
         }
     }
 }

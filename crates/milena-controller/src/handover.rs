@@ -31,7 +31,9 @@ impl Planner {
         for (uid, id) in std::mem::take(&mut self.offered_topics) {
             let is_heir = |name: &String| {
                 let object = inputs.topics.get(name);
-                object.is_some_and(|object| object.own_id() == Some(uid) && inputs.may_take_over(object, id))
+                object.is_some_and(|object| {
+                    object.own_id() == Some(uid) && inputs.may_accept_handover(object, id)
+                })
             };
             let deleted = self.deleted_objects.get(&id);
             let mut waiting =
@@ -52,7 +54,7 @@ impl Planner {
 
     /// Returns the status that gives `object` the id of the topic that it was waiting for, if that topic's
     /// KafkaTopic is gone.
-    pub(crate) fn take_over_topic(&self, inputs: &Inputs, object: &KafkaTopic) -> Option<TopicReadiness> {
+    pub(crate) fn accept_handover(&self, inputs: &Inputs, object: &KafkaTopic) -> Option<TopicReadiness> {
         let awaited = || {
             let conditions = &object.status.as_ref()?.conditions;
             let taken = conditions.iter().find(|condition| condition.reason == Reason::NameTaken.as_str())?;
@@ -68,14 +70,14 @@ impl Planner {
         let id = self.offered_topics.get(&object.own_id()?).copied().or_else(awaited)?;
         let message = format!("taking over the topic with id {id} from its deleted KafkaTopic");
         inputs
-            .may_take_over(object, id)
+            .may_accept_handover(object, id)
             .then(|| TopicReadiness::not_ready(Reason::TakingOver, message).with_id(id))
     }
 }
 
 impl Inputs {
     /// Returns the status of a KafkaTopic whose topic belongs to the KafkaTopic `holder`. The awaited id lets
-    /// a restarted controller complete the handover. Operators up to 0.2.1 read it from the message.
+    /// a restarted controller complete the handover.
     pub(crate) fn name_taken(&self, topic: &str, holder: &str) -> TopicReadiness {
         let id = self.topics.get(holder).and_then(|object| object.topic_id()).unwrap_or_default();
         let message = format!(
@@ -89,7 +91,7 @@ impl Inputs {
 
     /// Returns false if `object` asks for a topic id of its own or stands for a KafkaTopic in another
     /// namespace, or if a Kafka client deleted the topic.
-    fn may_take_over(&self, object: &KafkaTopic, id: Uuid) -> bool {
+    fn may_accept_handover(&self, object: &KafkaTopic, id: Uuid) -> bool {
         let metadata = &object.metadata;
         object.topic_id() == object.own_id()
             && object.status.as_ref().is_none_or(|status| status.partitions == 0)

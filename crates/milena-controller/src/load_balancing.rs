@@ -26,7 +26,7 @@ use crate::cluster_view::ClusterView;
 use crate::disk_usage::POLL_TIMEOUT;
 use crate::moves::reassign;
 use crate::placement::{Candidate, Mobility, Partition, SelectedMove, Tolerance, signed};
-use crate::plan::Note;
+use crate::plan::Event;
 use crate::preferred_leaders::is_auto_rebalance_enabled;
 use crate::reassignments::Reassignments;
 use crate::writes::Writes;
@@ -93,14 +93,14 @@ struct Move {
     choice: SelectedMove,
     /// The Kubernetes Event that describes the move. Once the partition's stored state shows the new replica
     /// list, the Event is published and this field becomes `None`.
-    note: Option<Note>,
+    event: Option<Event>,
     elections_left: u8,
 }
 
 impl LoadBalancer {
     /// Returns when [`crate::Controller::plan`] must run again even if nothing changes.
     pub(crate) fn deadline(&self) -> Option<Timestamp> {
-        if self.under_way.iter().any(|one| one.note.is_some()) {
+        if self.under_way.iter().any(|one| one.event.is_some()) {
             // A leader or replica move has just started, so run `plan` again immediately to follow up on it.
             // A move that changes only the leader may not have written to the API server yet, and then no
             // watch event would trigger `plan`.
@@ -164,7 +164,7 @@ impl LoadBalancer {
         None
     }
 
-    fn note_departure(&mut self, choice: &SelectedMove, now: Timestamp) {
+    fn record_departure(&mut self, choice: &SelectedMove, now: Timestamp) {
         let left: BTreeSet<i32> = choice.partition.donors().chain([choice.why.high.0]).collect();
         self.departures.extend(left.into_iter().map(|broker| (now, choice.key, broker)));
         let surplus = self.departures.len().saturating_sub(MAX_DEPARTURES);
@@ -185,7 +185,7 @@ impl LoadBalancer {
     pub(crate) fn follow_moves(
         &mut self,
         chunks: &Chunks,
-        notes: &mut Vec<Note>,
+        events: &mut Vec<Event>,
         now: Timestamp,
     ) -> Vec<PartitionKey> {
         let mut elections = Vec::new();
@@ -194,9 +194,9 @@ impl LoadBalancer {
                 one.choice;
             let found = chunks.find(key).filter(|(_, state)| state.target() == *target);
             let Some((_, state)) = found else { continue };
-            if let Some(note) = one.note.take() {
-                notes.push(note);
-                self.note_departure(&one.choice, now);
+            if let Some(event) = one.event.take() {
+                events.push(event);
+                self.record_departure(&one.choice, now);
             }
             if !state.is_reassigning() {
                 if !leads || state.leader == target.first().copied() || one.elections_left == 0 {
@@ -244,7 +244,7 @@ impl LoadBalancer {
         }
         if chunks.totals().moving > 0 {
             self.poll = Poll::Due;
-            self.samples.note_moves(now);
+            self.samples.record_moves(now);
             if self.under_way.is_empty() {
                 self.set_status(Blocker::OtherMoves.into(), now);
             }
@@ -328,7 +328,7 @@ impl LoadBalancer {
         for choice in choices {
             self.under_way.extend(view.plan_choice(choice, None, writes));
         }
-        self.samples.note_moves(now);
+        self.samples.record_moves(now);
         messages::moving()
     }
 
@@ -354,7 +354,7 @@ impl LoadBalancer {
         }
         if !moves.is_empty() {
             self.under_way.extend(moves);
-            self.samples.note_moves(now);
+            self.samples.record_moves(now);
         }
     }
 }
@@ -412,8 +412,8 @@ impl ClusterView<'_> {
         }
         let topic =
             self.owners(choice.key.topic_id).next().map(|object| object.topic_name()).unwrap_or_default();
-        let note = Some(messages::note(topic, &choice, origin));
-        Some(Move { choice, note, elections_left: ELECTION_ATTEMPTS })
+        let event = Some(messages::move_event(topic, &choice, origin));
+        Some(Move { choice, event, elections_left: ELECTION_ATTEMPTS })
     }
 
     /// Returns a candidate if load balancing may move the partition off broker `holder`. Partitions

@@ -61,7 +61,7 @@ pub struct Now {
 
 /// An Event for a KafkaMirror.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct MirrorNote {
+pub struct MirrorEvent {
     /// Name of the KafkaMirror, which may have been deleted.
     pub mirror: String,
     /// Whether the Event is a warning.
@@ -84,7 +84,7 @@ pub struct MirrorStep {
     /// The status of each KafkaMirror, by name.
     pub statuses: BTreeMap<String, KafkaMirrorStatus>,
     /// The Events to publish.
-    pub notes: Vec<MirrorNote>,
+    pub events: Vec<MirrorEvent>,
     /// Delay until the next broker poll.
     pub next_look: Duration,
     /// Whether the caller should postpone writing `statuses`. It is set when a cutover or failback has just
@@ -189,10 +189,10 @@ impl Mirrors {
         let (mut record, refused) = admission::admit(mirror, snapshot, &step.records);
         let mut obstacle = refused;
         if let Some(record) = &mut record {
-            step.notes.extend(ownership::reconcile(record, &object.spec, snapshot));
+            step.events.extend(ownership::reconcile(record, &object.spec, snapshot));
             blockers::store_topic_blockers(record, snapshot, inherited);
             let progress = self.progress.entry(name.to_owned()).or_default();
-            let outcome = Round { object, snapshot, record, progress, now, notes: &mut step.notes }
+            let outcome = Round { object, snapshot, record, progress, now, events: &mut step.events }
                 .advance(obstacle.is_some());
             step.switches.extend(outcome.switches);
             step.next_look = step.next_look.min(outcome.next_look);
@@ -232,7 +232,7 @@ fn end_deleted(record: &MirrorRecord, snapshot: &MirrorSnapshot<'_>, step: &mut 
     if following > 0 {
         let message = format!("{following} partitions reject writes because {}", advice_without_mirror(name));
         let reason = Reason::MirrorMissing.to_string();
-        step.notes.push(MirrorNote { mirror: name.clone(), warning: true, reason, message });
+        step.events.push(MirrorEvent { mirror: name.clone(), warning: true, reason, message });
     }
 }
 

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use milena_crds::KafkaTopic;
 use milena_crds::moves::Moves;
 use milena_crds::names;
-use milena_crds::own::OwnReplicas;
+use milena_crds::own_replicas::OwnReplicas;
 use milena_crds::partition::{PartitionKey, PartitionState};
 use milena_reasons::Reason;
 use uuid::Uuid;
@@ -17,7 +17,7 @@ use uuid::Uuid;
 use crate::chunks::StoredPartition;
 use crate::placement::{Mobility, Model, Partition};
 use crate::placer::{TopicPlacer, Unplaced};
-use crate::plan::{HandledAnnotation, Note, Plan};
+use crate::plan::{Event, HandledAnnotation, Plan};
 use crate::reassignments::describe_missing_space;
 use crate::status::TopicReadiness;
 use crate::writes::Writes;
@@ -47,7 +47,7 @@ impl TopicPlacer<'_> {
         if let Some(text) =
             annotations.and_then(|all| all.get(names::OWN_REPLICAS)).filter(|_| own.is_empty())
         {
-            plan.answers.push(handled_annotation(name, object, names::OWN_REPLICAS, text));
+            plan.handled_annotations.push(handled_annotation(name, object, names::OWN_REPLICAS, text));
         }
         requested.extend(own);
         // A topic without `spec.replicas` keeps its current replicas.
@@ -72,12 +72,7 @@ impl TopicPlacer<'_> {
         let (mut done, mut placed) = (true, BTreeSet::new());
         let mut complain = |message: String| {
             let topic = Some(name.to_owned());
-            plan.notes.push(Note {
-                topic,
-                warning: true,
-                reason: Reason::ReassignmentRefused.as_str(),
-                message,
-            });
+            plan.events.push(Event { topic, warning: true, reason: Reason::ReassignmentRefused, message });
         };
         match text.parse::<Moves>() {
             Err(error) => complain(format!("the annotation {} is invalid: {error}", names::REASSIGN)),
@@ -104,7 +99,7 @@ impl TopicPlacer<'_> {
             }
         }
         if done {
-            plan.answers.push(HandledAnnotation {
+            plan.handled_annotations.push(HandledAnnotation {
                 placed,
                 ..handled_annotation(name, object, names::REASSIGN, text)
             });

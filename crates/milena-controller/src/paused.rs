@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use milena_crds::own::OwnReplicas;
+use milena_crds::own_replicas::OwnReplicas;
 use milena_crds::{KafkaTopic, names};
 
 use crate::chunks::StoredPartition;

@@ -90,7 +90,7 @@ impl Placer {
         let Self { reassignments, load_balancer, batches, should_pin, .. } = self;
         *batches = std::mem::take(&mut writes.batches);
         *should_pin = std::mem::take(&mut writes.should_pin);
-        reassignments.note_new_partitions(view, &writes.placed);
+        reassignments.record_new_partitions(view, &writes.placed);
         if has_elections {
             reassignments.update_settled(view);
         } else {

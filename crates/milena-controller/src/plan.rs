@@ -23,14 +23,14 @@ use uuid::Uuid;
 use crate::{
     broker::Liveness,
     controller::{Controller, Inputs, Planner},
-    deleted::note_deleted,
+    deleted::report_deleted,
     disruption::Evictable,
     election::{Election, ElectionReason},
+    election_report::ElectionTally,
     election_requests::{ElectionRequests, HandledElectionRequest},
     load_balancing::BalanceStatus,
     reassignments::{RebalanceStatus, describe_missing_space},
     recovery::Recovery,
-    tally::ElectionTally,
     writes::Writes,
 };
 
@@ -38,14 +38,14 @@ use crate::{
 pub(crate) const MISSING_TOPIC_RETENTION: SignedDuration = SignedDuration::from_hours(24);
 
 /// Maximum number of topics that the status lists as blocking a drain.
-const MAX_STUCK: usize = 10;
+const MAX_BLOCKING_TOPICS: usize = 10;
 
 /// The writes that the controller has decided on. KafkaPartitions objects have priority; statuses do not
 /// depend on them and may be written concurrently.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Plan {
     /// Complete KafkaPartitions objects to create, or to update with the last seen `resourceVersion`.
-    pub chunks: Vec<ChunkWrite>,
+    pub partitions: Vec<ChunkWrite>,
     /// For each topic whose new partitions span several KafkaPartitions objects, the range of new partitions
     /// in each object, in partition order.
     ///
@@ -56,20 +56,15 @@ pub struct Plan {
     /// KafkaTopic statuses to write.
     pub topics: Vec<StatusWrite>,
     /// Election request annotations to remove.
-    pub wishes: Vec<HandledElectionRequest>,
+    pub handled_election_requests: Vec<HandledElectionRequest>,
     /// The value of the KafkaCluster's `milena.dev/restored` annotation, which declares an etcd restore. Set
     /// once all partition states have been recovered. The caller must then remove the annotation if it still
     /// has this value.
     pub restored: Option<String>,
-    /// Number of unclean elections in this plan.
-    pub unclean_elections: u64,
     /// KafkaTopic annotations to remove because their requests have been handled.
-    pub answers: Vec<HandledAnnotation>,
-    /// Events to publish.
-    pub notes: Vec<Note>,
-    /// Number of leader changes by reason, such as `LeadersElected`, `LeadersRestarted` or
-    /// `PartitionsOffline`.
-    pub elections: BTreeMap<&'static str, usize>,
+    pub handled_annotations: Vec<HandledAnnotation>,
+    /// Events to publish. Those about elections come from [`Controller::report_stored_elections`].
+    pub events: Vec<Event>,
 }
 
 /// A KafkaPartitions object to write. Pass the response, or the current object after a conflict, to
@@ -133,13 +128,13 @@ pub struct HandledAnnotation {
 
 /// An Event to publish.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Note {
+pub struct Event {
     /// Name of the KafkaTopic, or `None` for an Event on the KafkaCluster.
     pub topic: Option<String>,
     /// Whether the Event is a warning.
     pub warning: bool,
     /// The Event's reason.
-    pub reason: &'static str,
+    pub reason: Reason,
     /// What happened and what to do.
     pub message: String,
 }
@@ -169,16 +164,16 @@ pub struct Summary {
     /// Number of reassignments completed so far. Reset to 0 when nothing is left to move.
     pub moved: usize,
     /// Number of replicas left on each broker that is being drained but will keep running, by broker id.
-    pub emptying: BTreeMap<i32, usize>,
+    pub draining: BTreeMap<i32, usize>,
     /// Number of brokers that should host partitions.
     pub staying: usize,
     /// While brokers are being drained: the brokers that should receive their replicas but are down.
-    pub away: BTreeSet<i32>,
+    pub unavailable_receivers: BTreeSet<i32>,
     /// Topics that block draining because they have more replicas than there are remaining brokers.
-    pub stuck: Vec<String>,
+    pub too_wide_topics: Vec<String>,
     /// Topics that keep a broker from being drained, because their reconciliation is paused
     /// (`milena.dev/paused`).
-    pub left_alone: Vec<String>,
+    pub paused_topics: Vec<String>,
     /// Brokers that have received their share of partitions after joining the cluster. The caller must save
     /// them in the KafkaCluster's status.
     pub settled: BTreeSet<i32>,
@@ -192,6 +187,10 @@ pub struct Summary {
     pub evictable: Evictable,
     /// The status of load-based balancing, or `None` if there are no brokers to compare.
     pub balance: Option<BalanceStatus>,
+    /// The state of the rebalance that [`Controller::request_rebalance`] asked for.
+    pub rebalance: Option<RebalanceStatus>,
+    /// An explanation if a drain is on hold because the remaining brokers lack the space for it.
+    pub drain_shortfall: Option<String>,
 }
 
 impl Controller {
@@ -201,15 +200,6 @@ impl Controller {
     /// [`Controller::status_done`], and a KafkaPartitions object only after [`Controller::apply_chunk`] or
     /// [`Controller::chunk_failed`].
     pub fn plan(&mut self, now: Timestamp) -> Plan {
-        let mut plan = self.plan_unreported(now);
-        let elections = std::mem::take(&mut self.planner.unreported);
-        self.report_elections(elections, &mut plan);
-        plan
-    }
-
-    /// Like [`Controller::plan`], for a caller whose writes can fail. The plan has no Events or counts of elections,
-    /// which come from [`Controller::report_stored_elections`] instead.
-    pub fn plan_unreported(&mut self, now: Timestamp) -> Plan {
         let completed_moves = self.inputs.chunks.take_completed_moves();
         let plan = self.planner.plan(&self.inputs, completed_moves, now);
         if self.inputs.cluster.is_some() {
@@ -222,18 +212,6 @@ impl Controller {
     fn to_move(&self) -> usize {
         let view = self.inputs.cluster.as_ref().map(|cluster| self.inputs.view(cluster));
         view.map_or(0, |view| self.planner.placer.reassignments.replicas_to_move(&view))
-    }
-
-    /// Returns the state of the rebalance that [`Controller::request_rebalance`] asked for.
-    #[must_use]
-    pub fn rebalance_status(&self) -> Option<RebalanceStatus> {
-        self.planner.placer.reassignments.rebalance_status(self.inputs.chunks.totals().moving)
-    }
-
-    /// Returns an explanation if a drain is on hold because the remaining brokers lack the space for it.
-    #[must_use]
-    pub fn drain_shortfall(&self) -> Option<String> {
-        describe_missing_space(&self.planner.placer.reassignments.blockers.missing_space)
     }
 
     /// Removes new partitions from `write` if the partition before them is neither stored nor part of
@@ -295,12 +273,13 @@ impl Controller {
     #[must_use]
     pub fn summary(&self) -> Summary {
         let totals = self.inputs.chunks.totals();
+        let reassignments = &self.planner.placer.reassignments;
         let missing = self.planner.orphans.iter().filter_map(|(id, since)| Some((id, since.as_ref()?)));
         let leaving = self.inputs.cluster.iter().flat_map(|cluster| &cluster.leaving);
         let names = |topics: &BTreeSet<Uuid>| {
             let names: BTreeSet<&String> =
                 topics.iter().filter_map(|id| self.inputs.ids.get(id)).flatten().collect();
-            names.into_iter().take(MAX_STUCK).cloned().collect()
+            names.into_iter().take(MAX_BLOCKING_TOPICS).cloned().collect()
         };
         Summary {
             topics: self.inputs.topics.len(),
@@ -309,13 +288,13 @@ impl Controller {
             under_replicated: totals.under_replicated,
             moving: totals.moving,
             to_move: self.to_move(),
-            moved: self.planner.placer.reassignments.moved,
-            emptying: leaving.map(|id| (*id, self.inputs.chunks.in_use(*id))).collect(),
+            moved: reassignments.moved,
+            draining: leaving.map(|id| (*id, self.inputs.chunks.in_use(*id))).collect(),
             staying: self.inputs.cluster.as_ref().map_or(0, |cluster| cluster.eligible_brokers().count()),
-            away: self.planner.placer.reassignments.unavailable_receivers(),
-            stuck: names(&self.planner.placer.reassignments.blockers.too_wide),
-            left_alone: names(&self.planner.placer.reassignments.blockers.paused),
-            settled: self.planner.placer.reassignments.settled.clone(),
+            unavailable_receivers: reassignments.unavailable_receivers(),
+            too_wide_topics: names(&reassignments.blockers.too_wide),
+            paused_topics: names(&reassignments.blockers.paused),
+            settled: reassignments.settled.clone(),
             deleted: self.inputs.chunks.deleted().len(),
             missing: missing.map(|(id, since)| self.missing_topic(*id, since)).collect(),
             brokers_in_use: self.inputs.chunks.brokers_in_use(),
@@ -323,6 +302,8 @@ impl Controller {
             awaited: self.awaited(),
             evictable: self.evictable,
             balance: self.planner.placer.load_balancer.balance_status(),
+            rebalance: reassignments.rebalance_status(totals.moving),
+            drain_shortfall: describe_missing_space(&reassignments.blockers.missing_space),
         }
     }
 
@@ -374,7 +355,7 @@ impl Planner {
         self.update_handovers(inputs);
         self.expire_recovery_waits(now);
         for PartitionKey { topic_id, partition } in
-            self.placer.load_balancer.follow_moves(&inputs.chunks, &mut plan.notes, now)
+            self.placer.load_balancer.follow_moves(&inputs.chunks, &mut plan.events, now)
         {
             self.request_elections(
                 inputs,
@@ -398,11 +379,11 @@ impl Planner {
             }
             has_elections = !tally.changed.is_empty();
             plan.restored = inputs.completed_restore();
-            plan.notes.extend(tally.hold_notes());
+            plan.events.extend(tally.hold_events());
             self.unreported.extend(tally.changed);
             self.mirrored.switch_partitions(&inputs.chunks, &mut writes);
         }
-        self.report_missing_topics(inputs, &mut writes, &mut plan.notes, now);
+        self.report_missing_topics(inputs, &mut writes, &mut plan.events, now);
         let view = inputs.cluster.as_ref().map(|cluster| inputs.view(cluster));
         if view.as_ref().is_some_and(|view| self.placer.begin_plan(view, &mut writes)) {
             self.dirty.extend(self.waiting.iter().cloned());
@@ -414,7 +395,7 @@ impl Planner {
         for id in std::mem::take(&mut self.pending_deletions) {
             self.record_deletion(inputs, id, &mut writes, now, &mut kept);
         }
-        note_deleted(kept, inputs, now, &mut plan);
+        report_deleted(kept, inputs, now, &mut plan);
         for name in std::mem::take(&mut self.dirty) {
             self.reconcile_topic(inputs, &name, &mut writes, &mut plan, now);
         }
@@ -423,7 +404,7 @@ impl Planner {
             None => self.placer.reset(0),
         }
         plan.runs = std::mem::take(&mut writes.runs);
-        plan.chunks = writes.finish(&self.absent);
+        plan.partitions = writes.finish(&self.absent);
         plan
     }
 
@@ -433,11 +414,11 @@ impl Planner {
         &mut self,
         inputs: &Inputs,
         writes: &mut Writes<'_>,
-        notes: &mut Vec<Note>,
+        events: &mut Vec<Event>,
         now: Timestamp,
     ) {
         let Some(cluster) = &inputs.cluster else { return };
-        let for_good: BTreeSet<Uuid> =
+        let permanent: BTreeSet<Uuid> =
             self.orphans.keys().copied().filter(|id| inputs.was_deleted_permanently(*id)).collect();
         let suspended: BTreeSet<Uuid> =
             self.orphans.keys().copied().filter(|id| self.is_expiry_suspended(inputs, *id)).collect();
@@ -447,7 +428,7 @@ impl Planner {
             let new = since.is_none() && reported.is_none();
             let since = since.get_or_insert(reported.unwrap_or(Time(now)));
             if new {
-                notes.push(missing_note(*id));
+                events.push(missing_topic_event(*id));
             }
             // `since` is the time at which the topic went missing. After an etcd restore it comes from the
             // backup, and may be so old that the topic's data would be deleted at once. Reset it to the
@@ -457,7 +438,7 @@ impl Planner {
             }
             let is_due = now.duration_since(since.0) >= MISSING_TOPIC_RETENTION;
             let is_over = deletion::may_purge_topic(is_due, suspended.contains(id));
-            if is_over || cluster.drop.contains(id) || for_good.contains(id) {
+            if is_over || cluster.drop.contains(id) || permanent.contains(id) {
                 writes.delete(*id);
             }
         }
@@ -570,7 +551,7 @@ fn topic_of(key: &str) -> Option<Uuid> {
     key.parse::<PartitionKey>().ok().map(|key| key.topic_id)
 }
 
-fn missing_note(id: Uuid) -> Note {
+fn missing_topic_event(id: Uuid) -> Event {
     let message = format!(
         "the KafkaTopic with topic id {id} is missing, but no deletion was observed. Its data is kept for 24 hours. To keep \
          the topic, create a KafkaTopic with the annotation {}: {id}. To delete the data now, set the annotation {}: {id} on \
@@ -578,5 +559,5 @@ fn missing_note(id: Uuid) -> Note {
         milena_crds::names::TOPIC_ID,
         milena_crds::names::DROP_TOPICS,
     );
-    Note { topic: None, warning: true, reason: Reason::TopicMissing.as_str(), message }
+    Event { topic: None, warning: true, reason: Reason::TopicMissing, message }
 }

@@ -104,7 +104,7 @@ impl Reassignments {
     }
 
     /// Remembers new partitions, given as the first of each topic, if they had to avoid a broker.
-    pub(crate) fn note_new_partitions(&mut self, view: &ClusterView<'_>, placed: &[PartitionKey]) {
+    pub(crate) fn record_new_partitions(&mut self, view: &ClusterView<'_>, placed: &[PartitionKey]) {
         if !view.cluster.balance.enabled {
             self.to_repair.clear();
         } else if !placed.is_empty() && !view.are_all_brokers_up() {

@@ -23,9 +23,9 @@ use crate::broker::Liveness;
 use crate::chunks::StoredPartition;
 use crate::controller::{Controller, Inputs, Planner};
 use crate::election::{Election, ElectionReason};
+use crate::election_report::ElectionTally;
 use crate::election_requests::ElectionRequests;
 use crate::status::TopicReadiness;
-use crate::tally::ElectionTally;
 use crate::writes::Writes;
 
 /// Assumed upper bound on a partition's elections between a backup and its restore. A restored partition's
@@ -215,7 +215,7 @@ impl Planner {
             return Some(Held::default());
         }
         if !is_noted {
-            self.note_declared(chunk, object, declared.as_deref(), writes, tally);
+            self.record_declared_restore(chunk, object, declared.as_deref(), writes, tally);
         }
         let mut held = Held::default();
         let (mut before, mut after) = (self.restores.remove(&chunk).unwrap_or_default(), BTreeMap::new());
@@ -266,7 +266,7 @@ impl Planner {
     /// Copies the id of the etcd restore that an administrator has declared (with the KafkaCluster's
     /// `milena.dev/restored` annotation) into a KafkaPartitions object, or clears the id if `declared` is
     /// `None`. Setting an id also puts all of the object's partitions on hold.
-    fn note_declared(
+    fn record_declared_restore(
         &self,
         chunk: u32,
         object: &KafkaPartitionsSpec,

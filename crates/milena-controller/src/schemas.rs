@@ -31,7 +31,7 @@ pub enum Outcome {
     /// The schema was rejected. A retry will not help until something changes.
     Refused {
         /// The condition's reason.
-        reason: &'static str,
+        reason: Reason,
         /// The cause and what to do.
         message: String,
     },
@@ -42,7 +42,7 @@ pub enum Outcome {
 impl Outcome {
     /// Creates an [`Outcome::Refused`].
     #[must_use]
-    pub fn refused(reason: &'static str, message: String) -> Self {
+    pub fn refused(reason: Reason, message: String) -> Self {
         Self::Refused { reason, message }
     }
 }
@@ -130,7 +130,7 @@ impl<'a> Registration<'a> {
                 let message = format!(
                     "spec.references[{name}]: {said} Register that schema first, for example with a KafkaSchema with the subject {subject}"
                 );
-                return Some(Outcome::refused(Reason::ReferenceNotFound.as_str(), message));
+                return Some(Outcome::refused(Reason::ReferenceNotFound, message));
             }
             (Stage::ReadCompatibility, 200 | 404) => {
                 let holds = |level: &Compatibility| text("compatibilityLevel") == Some(level.name());
@@ -164,15 +164,15 @@ impl<'a> Registration<'a> {
             (Stage::LookUp, _) => Stage::Register,
             (Stage::Register, 409) => {
                 let message = format!("{said}. Change the schema or spec.compatibility");
-                return Some(Outcome::refused(Reason::Incompatible.as_str(), message));
+                return Some(Outcome::refused(Reason::Incompatible, message));
             }
             _ if number("error_code") == Some(INVALID_SCHEMA) => {
                 return Some(Outcome::refused(
-                    Reason::InvalidSchema.as_str(),
+                    Reason::InvalidSchema,
                     format!("{said} (spec.type is {})", self.object.spec.kind.name()),
                 ));
             }
-            _ => return Some(Outcome::refused(Reason::RegistryRefused.as_str(), said)),
+            _ => return Some(Outcome::refused(Reason::RegistryRefused, said)),
         };
         None
     }
@@ -249,5 +249,5 @@ pub fn refuse_foreign_subject(
         "this namespace may not use the subject {subject}: {why}. Move the KafkaSchema to the cluster's namespace, or set \
          spec.namespaces.rights: Any in the KafkaCluster"
     );
-    Some(Outcome::refused(Reason::SubjectNotAllowed.as_str(), message))
+    Some(Outcome::refused(Reason::SubjectNotAllowed, message))
 }

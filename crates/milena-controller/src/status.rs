@@ -1,5 +1,7 @@
 //! Builds the status and Events of a KafkaTopic.
 
+use std::collections::BTreeSet;
+
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use k8s_openapi::jiff::Timestamp;
 use milena_crds::balance::Pinned;
@@ -14,7 +16,7 @@ use crate::chunks::StoredPartition;
 use crate::controller::{Inputs, Planner};
 use crate::election::explain;
 use crate::paused::is_paused;
-use crate::plan::Note;
+use crate::plan::Event;
 
 /// Message for a tiered topic in a cluster without a bucket.
 const NO_BUCKET_MESSAGE: &str = "remote.storage.enable is true, but the cluster has no bucket, so the topic is \
@@ -93,13 +95,13 @@ fn earlier_records(object: &KafkaTopic) -> String {
 
 /// Returns the Event which reports that a new KafkaTopic has adopted records that already existed under its
 /// topic id.
-pub(crate) fn note_earlier_records(name: &str, object: &KafkaTopic) -> Note {
+pub(crate) fn earlier_records_event(name: &str, object: &KafkaTopic) -> Event {
     let message = format!(
         "{}; to start with an empty topic, delete it and re-create it without the annotation {}",
         earlier_records(object),
         names::TOPIC_ID
     );
-    Note { topic: Some(name.to_owned()), warning: false, reason: Reason::EarlierRecords.as_str(), message }
+    Event { topic: Some(name.to_owned()), warning: false, reason: Reason::EarlierRecords, message }
 }
 
 /// Returns the readiness of a topic whose partitions all exist.
@@ -171,33 +173,32 @@ pub(crate) fn of_topic(
     there: Option<&KafkaTopicStatus>,
     now: Timestamp,
 ) -> KafkaTopicStatus {
-    let condition = |type_: &str, is_true: bool, reason: &str, message: String| {
+    let condition = |type_: &str, is_true: bool, reason: Reason, message: String| {
         let truth = if is_true { "True" } else { "False" };
         let before = there.and_then(|there| condition(there, type_)).filter(|before| before.status == truth);
         Condition {
             type_: type_.to_owned(),
             status: truth.to_owned(),
-            reason: reason.to_owned(),
+            reason: reason.to_string(),
             message,
             observed_generation: object.metadata.generation,
             // Keep the previous time unless the condition's status changes.
             last_transition_time: before.map_or(Time(now), |before| before.last_transition_time.clone()),
         }
     };
-    let mut ready = condition(READY, readiness.ready, readiness.reason.as_str(), readiness.message.clone());
+    let mut ready = condition(READY, readiness.ready, readiness.reason, readiness.message.clone());
     if readiness.ready && readiness.lacks_bucket {
         ready.message = format!("{}; {NO_BUCKET_MESSAGE}", ready.message);
     }
     let other_cause = || {
-        let (reason, message) = readiness
+        readiness
             .held_back
             .clone()
             .map(|message| (Reason::Paused, message))
             .or_else(|| {
                 readiness.lacks_bucket.then(|| (Reason::NoObjectStorage, NO_BUCKET_MESSAGE.to_owned()))
             })
-            .or_else(|| invalid_pin_annotation(object))?;
-        Some((reason.as_str(), message))
+            .or_else(|| invalid_pin_annotation(object))
     };
     let differs = object.unapplied_spec(size(found.len())).or_else(other_cause);
     let differs = differs.map(|(reason, message)| condition(SPEC_APPLIED, false, reason, message));
@@ -207,13 +208,13 @@ pub(crate) fn of_topic(
              continue. Remove the annotation to resume",
             names::PAUSED
         );
-        condition(PAUSED, true, Reason::Paused.as_str(), message)
+        condition(PAUSED, true, Reason::Paused, message)
     });
     let awaited = readiness
         .awaited_id
-        .map(|id| condition(AWAITED_TOPIC_ID, true, Reason::WaitingForHandover.as_str(), id.to_string()));
+        .map(|id| condition(AWAITED_TOPIC_ID, true, Reason::WaitingForHandover, id.to_string()));
     let recorded =
-        readiness.digests.clone().map(|digests| condition(RECORDED, true, Reason::Digest.as_str(), digests));
+        readiness.digests.clone().map(|digests| condition(RECORDED, true, Reason::Digest, digests));
     let states = || found.iter().filter_map(|found| found.state.as_ref());
     let count = |wanted: fn(&PartitionState) -> bool| size(states().filter(|state| wanted(state)).count());
     // If a partition's state was lost, do not lower `status.partitions`. With a lower count, the lost
@@ -242,19 +243,36 @@ pub(crate) fn of_topic(
     }
 }
 
-/// Returns an Event if a topic lacks a bucket or becomes unready for a topic-specific reason. Offline
-/// partitions are reported in one Event for the whole cluster instead.
-pub(crate) fn note(name: &str, readiness: &TopicReadiness, there: Option<&KafkaTopicStatus>) -> Option<Note> {
-    let before = there.and_then(|there| condition(there, READY));
-    if readiness.ready && readiness.lacks_bucket && !there.is_some_and(reports_missing_bucket) {
-        let message = NO_BUCKET_MESSAGE.to_owned();
-        return Some(Note {
-            topic: Some(name.to_owned()),
-            warning: true,
-            reason: Reason::NoObjectStorage.as_str(),
-            message,
-        });
+/// Returns an Event if a ready topic has begun to lack a bucket. The previous status `there` alone cannot
+/// tell, because `SpecApplied` has only one reason and another reason may take precedence, so
+/// `reported` has the topics that have had their Event.
+pub(crate) fn missing_bucket_event(
+    name: &str,
+    readiness: &TopicReadiness,
+    there: Option<&KafkaTopicStatus>,
+    reported: &mut BTreeSet<String>,
+) -> Option<Event> {
+    if !(readiness.ready && readiness.lacks_bucket) {
+        reported.remove(name);
+        return None;
     }
+    let is_new = reported.insert(name.to_owned());
+    (is_new && !there.is_some_and(reports_missing_bucket)).then(|| Event {
+        topic: Some(name.to_owned()),
+        warning: true,
+        reason: Reason::NoObjectStorage,
+        message: NO_BUCKET_MESSAGE.to_owned(),
+    })
+}
+
+/// Returns an Event if a topic becomes unready for a topic-specific reason. Offline partitions are reported in
+/// one Event for the whole cluster instead.
+pub(crate) fn unready_event(
+    name: &str,
+    readiness: &TopicReadiness,
+    there: Option<&KafkaTopicStatus>,
+) -> Option<Event> {
+    let before = there.and_then(|there| condition(there, READY));
     let same = before.is_some_and(|condition| condition.reason == readiness.reason.as_str());
     let quiet = [
         Reason::PartitionsOffline,
@@ -267,16 +285,13 @@ pub(crate) fn note(name: &str, readiness: &TopicReadiness, there: Option<&KafkaT
         return None;
     }
     let message = readiness.message.clone();
-    Some(Note { topic: Some(name.to_owned()), warning: true, reason: readiness.reason.as_str(), message })
+    Some(Event { topic: Some(name.to_owned()), warning: true, reason: readiness.reason, message })
 }
 
 /// Returns whether `status` says that the topic is ready but lacks a bucket.
 fn reports_missing_bucket(status: &KafkaTopicStatus) -> bool {
-    let Some(ready) = condition(status, READY).filter(|ready| ready.status == "True") else { return false };
-    // `SpecApplied` has only one reason. If another reason takes precedence, such as `Paused`, only the remark
-    // that `of_topic` appends to the `Ready` message records the missing bucket.
-    condition(status, SPEC_APPLIED).is_some_and(|applied| applied.reason == Reason::NoObjectStorage.as_str())
-        || ready.message.contains(NO_BUCKET_MESSAGE)
+    condition(status, READY).is_some_and(|ready| ready.status == "True")
+        && condition(status, SPEC_APPLIED).is_some_and(|it| it.reason == Reason::NoObjectStorage.as_str())
 }
 
 fn condition<'a>(status: &'a KafkaTopicStatus, type_: &str) -> Option<&'a Condition> {

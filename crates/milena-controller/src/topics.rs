@@ -21,7 +21,7 @@ use crate::{
     deleted::Undelete,
     paused::is_paused,
     placer::Unplaced,
-    plan::{Note, PartitionRun, Plan, StatusWrite},
+    plan::{Event, PartitionRun, Plan, StatusWrite},
     restore::ADOPTED,
     startup::{FIRST_BROKERS_TIMEOUT, alive},
     status::{self, TopicReadiness},
@@ -145,7 +145,7 @@ impl Planner {
         if let Some(holder) = inputs.first(inputs.claims.get(topic)).filter(|first| *first != name) {
             return Some(inputs.name_taken(topic, holder));
         }
-        if let Some(readiness) = self.take_over_topic(inputs, object) {
+        if let Some(readiness) = self.accept_handover(inputs, object) {
             return Some(readiness);
         }
         if let Some(holder) = inputs.first(inputs.ids.get(&id)).filter(|first| *first != name) {
@@ -293,20 +293,22 @@ impl Planner {
             object.metadata.annotations.as_ref().is_some_and(|all| all.contains_key(names::TOPIC_ID));
         let unnamed = object.topic_id().filter(|_| names_ids && !found.is_empty() && !is_named);
         let id = readiness.new_id.or(unnamed);
+        let missing_bucket =
+            status::missing_bucket_event(name, &readiness, there, &mut self.reported_missing_bucket);
         if there == Some(&status) && (id.is_none() || sent.is_some()) {
             return;
         }
-        plan.notes.extend(status::note(name, &readiness, there));
+        plan.events.extend(missing_bucket.or_else(|| status::unready_event(name, &readiness, there)));
         if has_earlier_records && there.is_none_or(|there| there.topic_id != status.topic_id) {
-            plan.notes.push(status::note_earlier_records(name, object));
+            plan.events.push(status::earlier_records_event(name, object));
         }
         if let Some(message) =
             earlier.filter(|_| !found.is_empty() && there.is_none_or(|there| there.partitions == 0))
         {
-            plan.notes.push(Note {
+            plan.events.push(Event {
                 topic: Some(name.to_owned()),
                 warning: false,
-                reason: Reason::EarlierTopicDeleted.as_str(),
+                reason: Reason::EarlierTopicDeleted,
                 message,
             });
         }

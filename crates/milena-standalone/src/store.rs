@@ -19,7 +19,7 @@ use milena_control::{
     assembler::Assembler,
     cluster::{BrokerInfo, ClusterImage, Entity, Settings},
 };
-use milena_controller::{Broker, ChunkWrite, Cluster, Controller, HandledAnnotation, Liveness, Note, Plan};
+use milena_controller::{Broker, ChunkWrite, Cluster, Controller, Event, HandledAnnotation, Liveness, Plan};
 use milena_crds::{
     KafkaCluster, KafkaClusterSpec, KafkaPartitions, KafkaTopic, KafkaUser,
     cluster::Storage,
@@ -28,7 +28,7 @@ use milena_crds::{
     elections::ElectionRequest,
     names,
     partition::{Offline, PartitionKey, RemoteChange},
-    settings::{Config, usual},
+    settings::{Config, cluster_defaults},
     user::SharedQuotas,
 };
 use milena_replication::Outcome;
@@ -383,8 +383,9 @@ impl Store {
     }
 
     fn apply_plan(&mut self, plan: Plan) -> Result<(), FileError> {
-        self.write_partitions(plan.chunks)?;
-        for response in &plan.answers {
+        self.write_partitions(plan.partitions)?;
+        self.controller.report_stored_elections().events.iter().for_each(log_event);
+        for response in &plan.handled_annotations {
             self.remove_annotation(response)?;
         }
         for write in plan.topics {
@@ -402,7 +403,7 @@ impl Store {
             }
             self.controller.status_done(&write.name);
         }
-        for done in plan.wishes {
+        for done in plan.handled_election_requests {
             if let Some(object) = self.topics.get(&done.name) {
                 let mut object = object.as_ref().clone();
                 object.metadata.annotations.iter_mut().for_each(|all| drop(all.remove(names::ELECT_LEADERS)));
@@ -410,7 +411,7 @@ impl Store {
             }
             self.controller.election_request_done(&done.name);
         }
-        plan.notes.iter().for_each(log_note);
+        plan.events.iter().for_each(log_event);
         Ok(())
     }
 
@@ -456,9 +457,9 @@ impl Store {
     fn publish_cluster(&mut self) {
         // `min.insync.replicas` stays 1, because in standalone mode users stop two of three brokers and
         // expect to keep writing.
-        let mut usual = usual(self.cluster.spec.brokers);
-        usual.retain(|name, _| name == "default.replication.factor");
-        self.assembler.set_settings(Settings { usual: usual.clone(), ..self.settings.clone() });
+        let mut defaults = cluster_defaults(self.cluster.spec.brokers);
+        defaults.retain(|name, _| name == "default.replication.factor");
+        self.assembler.set_settings(Settings { usual: defaults.clone(), ..self.settings.clone() });
         self.assembler.set_zones(self.cluster.spec.zones.clone().unwrap_or_default());
         let (authorization, quotas) = (self.cluster.spec.authorization.as_ref(), &self.quotas);
         self.assembler.change_users(|users| users.set_shared(authorization, quotas));
@@ -476,7 +477,7 @@ impl Store {
             restored: None,
             names_ids: false,
             has_bucket: self.has_bucket,
-            usual,
+            defaults,
             ..Cluster::from(&self.cluster)
         };
         // All brokers share one machine, so moving load between them gains nothing.
@@ -504,11 +505,11 @@ fn default_cluster(files: &ObjectFiles, id: Uuid) -> Result<KafkaCluster, FileEr
     Ok(cluster)
 }
 
-fn log_note(note: &Note) {
-    let topic = note.topic.as_deref().unwrap_or("-");
-    if note.warning {
-        warn!(topic, reason = note.reason, "{}", note.message);
+fn log_event(event: &Event) {
+    let topic = event.topic.as_deref().unwrap_or("-");
+    if event.warning {
+        warn!(topic, reason = event.reason.as_str(), "{}", event.message);
     } else {
-        info!(topic, reason = note.reason, "{}", note.message);
+        info!(topic, reason = event.reason.as_str(), "{}", event.message);
     }
 }

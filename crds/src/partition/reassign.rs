@@ -32,13 +32,13 @@ impl PartitionState {
         min_insync_replicas.min(self.replicas.len().saturating_sub(self.adding.len()))
     }
 
-    /// Returns `min.insync.replicas` for a topic that does not set it. This is the cluster default `usual`,
+    /// Returns `min.insync.replicas` for a topic that does not set it. This is the cluster default `cluster_default`,
     /// capped at the replica count minus 1 (but at least 1), so that writes continue while one replica is
     /// down.
     #[must_use]
-    pub fn default_min_in_sync(&self, usual: usize) -> usize {
+    pub fn default_min_in_sync(&self, cluster_default: usize) -> usize {
         let replicas = self.replicas.len().saturating_sub(self.adding.len());
-        usual.min(replicas.saturating_sub(1)).max(1)
+        cluster_default.min(replicas.saturating_sub(1)).max(1)
     }
 
     /// Returns whether a reassignment is in progress and all target replicas are in the ISR.

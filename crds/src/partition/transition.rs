@@ -173,8 +173,8 @@ impl PartitionState {
         self.recover_from_replica(broker, generation, refused)
     }
 
-    /// Like [`PartitionState::recover`], but `broker` may be any replica. The caller must have checked that its
-    /// log contains every committed record that a member still has. [`check_transition`] sees no logs, so it
+    /// Elects any replica after a comparison of logs, as [`PartitionState::recover`] elects a member. The caller
+    /// must have checked that its log contains every committed record that a member still has. [`check_transition`] sees no logs, so it
     /// accepts only the election of a member.
     ///
     /// # Errors

@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-use super::{BROKER_SETTINGS, Effect, GROUP_SETTINGS, REFUSED, Setting, TOPIC_SETTINGS, Update, usual};
+use super::{
+    BROKER_SETTINGS, Effect, GROUP_SETTINGS, REFUSED, Setting, TOPIC_SETTINGS, Update, cluster_defaults,
+};
 use crate::cluster::{MAX_BROKERS, MAX_VOLUMES};
 use crate::partition::MAX_REPLICAS;
 use crate::topic::MAX_PARTITIONS;
@@ -91,11 +93,11 @@ These configs are rejected in a KafkaCluster and from `kafka-configs.sh`, unless
 /// Returns the content of docs/reference/configuration.md.
 #[must_use]
 pub fn settings_page() -> String {
-    let usual: Vec<String> =
-        usual(i32::MAX).iter().map(|(name, value)| format!("`{name}={value}`")).collect();
+    let defaults: Vec<String> =
+        cluster_defaults(i32::MAX).iter().map(|(name, value)| format!("`{name}={value}`")).collect();
     let mut page = format!(
         "{HEAD}\nIn a KafkaCluster with 3 or more brokers, the defaults are {}.\n{TOPICS}",
-        usual.join(" and ")
+        defaults.join(" and ")
     );
     let from = |setting: &Setting| {
         let from: Vec<String> = setting.synonyms.iter().map(|s| format!("`{}`", s.name)).collect();

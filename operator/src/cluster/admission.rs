@@ -175,8 +175,8 @@ fn check_scale_down(
     let blockers = handle.state().controller.scale_down_blockers(&Cluster::from(requested));
     let summary = Summary {
         staying: i32::try_from(blockers.staying).unwrap_or(i32::MAX),
-        stuck: blockers.too_wide.into_iter().take(MAX_NAMED_TOPICS).collect(),
-        left_alone: blockers.paused.into_iter().take(MAX_NAMED_TOPICS).collect(),
+        too_wide_topics: blockers.too_wide.into_iter().take(MAX_NAMED_TOPICS).collect(),
+        paused_topics: blockers.paused.into_iter().take(MAX_NAMED_TOPICS).collect(),
         ..Summary::default()
     };
     let Some(why) = drain::blocked_reason(&summary) else { return Ok(()) };

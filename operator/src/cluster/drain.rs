@@ -23,7 +23,7 @@ fn drain_state(cluster: &KafkaCluster, text: &str, summary: &Summary) -> (&'stat
         return ("False", Reason::UnknownBrokers, message);
     }
     let left: Vec<String> = summary
-        .emptying
+        .draining
         .iter()
         .filter(|(_, replicas)| **replicas > 0)
         .map(|(id, replicas)| format!("broker {id} has {replicas} replicas"))
@@ -50,8 +50,8 @@ fn drain_state(cluster: &KafkaCluster, text: &str, summary: &Summary) -> (&'stat
     if let Some(why) = blocked_reason(summary) {
         return ("False", Reason::EmptyingBlocked, format!("{left}: {why}"));
     }
-    if summary.moving == 0 && !summary.away.is_empty() {
-        let ids: Vec<String> = summary.away.iter().map(ToString::to_string).collect();
+    if summary.moving == 0 && !summary.unavailable_receivers.is_empty() {
+        let ids: Vec<String> = summary.unavailable_receivers.iter().map(ToString::to_string).collect();
         let message = format!(
             "{left}; waiting for broker {} to become available as a target. Start it if it is down",
             ids.join(", ")
@@ -89,18 +89,18 @@ pub fn progress(summary: &Summary) -> String {
 /// Returns why partitions cannot be moved off brokers and how to fix that, or None if they can.
 pub fn blocked_reason(summary: &Summary) -> Option<String> {
     let mut all = Vec::new();
-    if !summary.stuck.is_empty() {
+    if !summary.too_wide_topics.is_empty() {
         all.push(format!(
             "the {} remaining brokers are too few for the replication factor of these topics: {}. Lower \
              spec.replicas of the KafkaTopics, or add brokers",
             summary.staying,
-            summary.stuck.join(", ")
+            summary.too_wide_topics.join(", ")
         ));
     }
-    if !summary.left_alone.is_empty() {
+    if !summary.paused_topics.is_empty() {
         all.push(format!(
             "these topics are paused: {}. Remove the annotation {} from them",
-            summary.left_alone.join(", "),
+            summary.paused_topics.join(", "),
             names::PAUSED
         ));
     }
@@ -133,7 +133,7 @@ mod tests {
     fn reports_progress_and_completion() {
         assert_eq!(condition(&cluster(None), &Summary::default()), None);
         let busy = Summary {
-            emptying: [(1, 5)].into(),
+            draining: [(1, 5)].into(),
             moving: 2,
             to_move: 3,
             moved: 4,
@@ -143,14 +143,14 @@ mod tests {
         let (status, reason, message) = reported("1", &busy);
         assert_eq!((status.as_str(), reason.as_str()), ("False", "Emptying"));
         assert!(message.contains("broker 1 has 5 replicas") && message.contains("4 partitions have moved"));
-        let (status, reason, _) = reported("1", &Summary { emptying: [(1, 0)].into(), ..Summary::default() });
+        let (status, reason, _) = reported("1", &Summary { draining: [(1, 0)].into(), ..Summary::default() });
         assert_eq!((status.as_str(), reason.as_str()), ("True", "BrokersEmpty"));
     }
 
     #[test]
     fn reports_obstacles_with_remedies() {
-        let has = Summary { emptying: [(1, 2)].into(), to_move: 2, staying: 2, ..Summary::default() };
-        let wide = Summary { stuck: vec!["wide".to_owned()], ..has.clone() };
+        let has = Summary { draining: [(1, 2)].into(), to_move: 2, staying: 2, ..Summary::default() };
+        let wide = Summary { too_wide_topics: vec!["wide".to_owned()], ..has.clone() };
         let (_, reason, message) = reported("1", &wide);
         assert_eq!(reason, "EmptyingBlocked");
         assert!(
@@ -159,9 +159,9 @@ mod tests {
         );
         let full = Summary { drain_shortfall: Some("no space".to_owned()), ..has.clone() };
         assert_eq!(reported("1", &full).2, "broker 1 has 2 replicas: no space");
-        let paused = Summary { left_alone: vec!["still".to_owned()], ..has.clone() };
+        let paused = Summary { paused_topics: vec!["still".to_owned()], ..has.clone() };
         assert!(reported("1", &paused).2.contains("still. Remove the annotation milena.dev/paused from"));
-        let (_, reason, message) = reported("1", &Summary { away: [0].into(), ..has });
+        let (_, reason, message) = reported("1", &Summary { unavailable_receivers: [0].into(), ..has });
         assert_eq!(reason, "WaitingForBrokers");
         assert!(message.contains("waiting for broker 0"), "{message}");
         for text in ["7", "one", "1;2", ""] {

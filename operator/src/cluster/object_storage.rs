@@ -117,13 +117,7 @@ pub fn condition(cluster: &KafkaCluster, reported: &BTreeMap<i32, String>) -> Op
         ("True", Reason::Ready.as_str(), format!("brokers write to {}", url()?))
     } else {
         url()?;
-        (
-            "Unknown",
-            Reason::Waiting.as_str(),
-            "no broker has reported its status yet; images of earlier releases do not support object \
-             storage"
-                .to_owned(),
-        )
+        ("Unknown", Reason::Waiting.as_str(), "no broker has reported its status yet".to_owned())
     };
     Some(status::condition(cluster, OBJECT_STORAGE, value, Relayed(reason), message))
 }

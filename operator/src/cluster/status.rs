@@ -79,6 +79,14 @@ impl ReconcileResult {
     }
 }
 
+/// The subjects of the last Events, so that they are not published again.
+#[derive(Default)]
+pub struct LastEvents {
+    /// The reason of the `Ready` condition.
+    reason: Option<Reason>,
+    pod_failure: Option<PodFailure>,
+}
+
 /// The content of the `Ready` condition.
 struct Readiness {
     ready: bool,
@@ -99,7 +107,7 @@ pub async fn report(
     context: &Context,
     acted_on: &KafkaCluster,
     findings: &ReconcileResult,
-    last_reason: &mut Option<Reason>,
+    last: &mut LastEvents,
 ) -> Result<(), Error> {
     let (cluster, summary, sets, shared, accepted) = {
         let state = handle.state();
@@ -151,14 +159,15 @@ pub async fn report(
             .publish_event(&cluster.object_ref(&()), type_, Relayed(&changed.reason), "Reconcile", message)
             .await;
     }
+    let previous_failure = std::mem::replace(&mut last.pod_failure, findings.pod_failure.clone());
     if let Some(failure) = findings.pod_failure.as_ref().filter(|failure| !failure.is_refusal)
-        && previous_condition(&cluster, READY).is_none_or(|before| !before.message.contains(&failure.message))
+        && previous_failure.as_ref() != Some(failure)
     {
         let (about, message) = (cluster.object_ref(&()), failure.message.clone());
         context.publish_event(&about, EventType::Warning, Reason::PodNotRunning, "Reconcile", message).await;
     }
-    if *last_reason != Some(verdict.reason) {
-        *last_reason = Some(verdict.reason);
+    if last.reason != Some(verdict.reason) {
+        last.reason = Some(verdict.reason);
         let type_ = if verdict.is_normal { EventType::Normal } else { EventType::Warning };
         context
             .publish_event(&cluster.object_ref(&()), type_, verdict.reason, "Reconcile", verdict.message)
@@ -382,7 +391,7 @@ fn log_directories_condition(
     with_offline_partitions: &BTreeMap<i32, Option<usize>>,
 ) -> Option<Condition> {
     let (first, _) = with_offline_partitions.first_key_value()?;
-    let last_reason = with_offline_partitions.iter().map(|(id, count)| match count {
+    let counts = with_offline_partitions.iter().map(|(id, count)| match count {
         Some(count) => format!("broker {id} cannot serve {count} of its partitions"),
         None => format!("broker {id} cannot serve its partitions"),
     });
@@ -391,7 +400,7 @@ fn log_directories_condition(
         "{}: a log directory failed, or logs in it cannot be opened. Other replicas take over where \
          possible. Find the cause in the broker's log (`{} logs {pod}`), fix the disk, then delete the \
          pod",
-        last_reason.collect::<Vec<_>>().join("; "),
+        counts.collect::<Vec<_>>().join("; "),
         kubectl(cluster)
     );
     Some(condition(cluster, LOG_DIRECTORIES, "False", Reason::PartitionsNotServed, message))
@@ -493,7 +502,7 @@ fn balanced_condition(cluster: &KafkaCluster, summary: &Summary) -> Option<Condi
         ));
     }
     let value = status.is_even.map_or("Unknown", |is_even| if is_even { "True" } else { "False" });
-    Some(condition(cluster, BALANCED, value, Relayed(status.reason), status.message.clone()))
+    Some(condition(cluster, BALANCED, value, status.reason, status.message.clone()))
 }
 
 fn rebalanced_condition(cluster: &KafkaCluster, summary: &Summary) -> Option<Condition> {

@@ -354,7 +354,7 @@ impl Steps<'_> {
         for (topic, value) in due {
             match accepted::record(self.context, topic.as_ref(), value).await {
                 Ok(Some(topic)) => {
-                    self.handle.state().controller.take_topic_answer(Arc::new(topic.with_open_requests()))
+                    self.handle.state().controller.apply_topic_response(Arc::new(topic.with_open_requests()))
                 }
                 Ok(None) => {}
                 Err(error) => {

@@ -151,7 +151,8 @@ pub fn validate(
     Ok(resolved)
 }
 
-/// Like [`validate`], but for an accepted spec: skips the configs, because brokers ignore invalid entries.
+/// Validates everything except the configs, and resolves all defaults. That is enough for an accepted spec,
+/// because brokers ignore invalid config entries.
 pub fn resolve(
     cluster: &KafkaCluster,
     defaults: &Defaults,

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use kube::api::{Patch, PatchParams};
 use kube::runtime::events::EventType;
 use kube::{Api, Resource as _, ResourceExt as _};
-use milena_controller::mirrors::{MirrorNote, is_status_due, new_troubles};
+use milena_controller::mirrors::{MirrorEvent, is_status_due, new_troubles};
 use milena_crds::{KafkaMirror, KafkaMirrorStatus};
 use milena_reasons::Relayed;
 use serde_json::json;
@@ -97,8 +97,8 @@ async fn write(
 
 /// Logs the mirrors' Events and publishes them in the background. If the KafkaMirror has been deleted, its
 /// Event is attached to the KafkaCluster instead.
-pub fn publish_events(context: &Context, handle: &Handle, notes: Vec<MirrorNote>) {
-    for MirrorNote { mirror, warning, reason, message } in notes {
+pub fn publish_events(context: &Context, handle: &Handle, events: Vec<MirrorEvent>) {
+    for MirrorEvent { mirror, warning, reason, message } in events {
         let (namespace, name) = &handle.name;
         let message = qualify_commands(&message, &mirror, handle);
         tracing::info!(namespace, name, mirror, reason, "{message}");

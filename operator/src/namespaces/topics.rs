@@ -390,9 +390,9 @@ fn copy_status(inputs: &PlanInputs<'_>, original: &KafkaTopic, delegate: &KafkaT
         KafkaTopic { metadata: original.metadata.clone(), spec: original.spec.clone(), status: Some(status) };
     let differs = reported.unapplied_spec(partitions);
     let mut status = reported.status?;
-    status.conditions.extend(
-        differs.map(|(reason, why)| inputs.condition(original, SPEC_APPLIED, false, Relayed(reason), why)),
-    );
+    status
+        .conditions
+        .extend(differs.map(|(reason, why)| inputs.condition(original, SPEC_APPLIED, false, reason, why)));
     plan::status(&original.status, status)
 }
 

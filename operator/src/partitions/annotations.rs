@@ -30,19 +30,25 @@ const ANNOTATION_RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// Takes the handled requests out of `plan` and removes them in the background, because admission webhooks can delay
 /// these writes. `state` must have stayed locked since the plan was made, or a finished removal could be repeated.
-pub fn start_removals(context: &Context, handle: &Arc<Handle>, state: &mut State, plan: &mut Plan) {
+pub fn start_removals(
+    context: &Context,
+    handle: &Arc<Handle>,
+    state: &mut State,
+    plan: &mut Plan,
+    rebalance: Option<RebalanceStatus>,
+) {
     let Some(cluster) = state.cluster.clone() else { return };
     let mut removals = Vec::new();
-    let rebalance = state.controller.rebalance_status().and_then(CompletedRequest::rebalance);
+    let rebalance = rebalance.and_then(CompletedRequest::rebalance);
     if let Some(done) = plan.restored.take().map(CompletedRequest::restore).or(rebalance)
         && state.removing_requests.insert(None)
     {
         removals.push(finish_cluster_request(context.clone(), Arc::clone(handle), cluster, done).boxed());
     }
-    for done in plan.wishes.drain(..) {
+    for done in plan.handled_election_requests.drain(..) {
         removals.push(remove_election_request(context.clone(), Arc::clone(handle), done).boxed());
     }
-    for done in plan.answers.drain(..) {
+    for done in plan.handled_annotations.drain(..) {
         if state.removing_requests.insert(Some(done.topic.clone())) {
             removals.push(remove_handled_request(context.clone(), Arc::clone(handle), done).boxed());
         }
@@ -86,11 +92,11 @@ async fn remove_handled_request(context: Context, handle: Arc<Handle>, response:
     let updated = ok_or_delay(&done, result.await).await;
     let mut state = handle.state();
     if let Some(updated) = updated {
-        state.controller.take_topic_answer(Arc::new(updated));
+        state.controller.apply_topic_response(Arc::new(updated));
     }
     state.removing_requests.remove(&Some(topic.clone()));
     // Plan the topic again even after a success, because its other removals were skipped meanwhile.
-    state.controller.answer_failed(topic);
+    state.controller.annotation_removal_done(topic);
     handle.wake_partitions.notify_one();
 }
 
@@ -135,7 +141,7 @@ async fn remove_election_request(context: Context, handle: Arc<Handle>, done: Ha
     let topic = ok_or_delay(&request, finish::<KafkaTopic>(&context, &request).await).await;
     let mut state = handle.state();
     if let Some(topic) = topic {
-        state.controller.take_topic_answer(Arc::new(topic));
+        state.controller.apply_topic_response(Arc::new(topic));
     }
     state.controller.election_request_done(name);
     handle.wake_partitions.notify_one();
@@ -160,7 +166,7 @@ impl CompletedRequest {
 
     /// Describes a rebalance, if it has finished.
     fn rebalance(status: RebalanceStatus) -> Option<Self> {
-        let RebalanceStatus { reason, message, completed, .. } = status;
+        let RebalanceStatus { reason, message, completed } = status;
         Some(Self { annotation: names::REBALANCE, value: completed?, reason, message })
     }
 }

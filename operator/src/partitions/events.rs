@@ -3,10 +3,9 @@
 use k8s_openapi::api::core::v1::ObjectReference;
 use kube::Resource as _;
 use kube::runtime::events::EventType;
-use milena_controller::{MOVE_REASONS, Note, Plan};
+use milena_controller::{Event, MOVE_REASONS};
 use milena_crds::KafkaTopic;
 use milena_crds::v1alpha1::KafkaCluster;
-use milena_reasons::Relayed;
 use tokio::sync::mpsc;
 
 use crate::context::Context;
@@ -17,22 +16,22 @@ use crate::state::Handle;
 const QUEUE_CAPACITY: usize = 1024;
 
 /// A queue of Events that are written one at a time, so that no election waits for them.
-pub struct Events(mpsc::Sender<(ObjectReference, Note)>);
+pub struct Events(mpsc::Sender<(ObjectReference, Event)>);
 
 impl Events {
     /// Returns the queue, and a future that writes its Events until the queue is dropped.
     pub fn new(context: Context) -> (Self, impl Future<Output = ()>) {
-        let (queue, notes) = mpsc::channel(QUEUE_CAPACITY);
-        (Self(queue), write(context, notes))
+        let (queue, events) = mpsc::channel(QUEUE_CAPACITY);
+        (Self(queue), write(context, events))
     }
 
     /// Logs and queues the Events that the controller produced. If the queue is full, they are only logged.
-    pub fn put(&self, handle: &Handle, cluster: Option<&KafkaCluster>, plan: &Plan) {
+    pub fn put(&self, handle: &Handle, cluster: Option<&KafkaCluster>, events: &[Event]) {
         let (namespace, name) = &handle.name;
-        for note in &plan.notes {
-            let topic = note.topic.as_deref().unwrap_or_default();
-            tracing::info!(namespace, name, topic, reason = note.reason, "{}", note.message);
-            let about = match &note.topic {
+        for event in events {
+            let topic = event.topic.as_deref().unwrap_or_default();
+            tracing::info!(namespace, name, topic, reason = event.reason.as_str(), "{}", event.message);
+            let about = match &event.topic {
                 Some(topic) => {
                     let uid = handle.state().controller.topic_uid(topic);
                     Some(topic_reference(namespace, topic, uid))
@@ -40,22 +39,22 @@ impl Events {
                 None => cluster.map(|cluster| cluster.object_ref(&())),
             };
             if let Some(about) = about {
-                let _ = self.0.try_send((about, note.clone()));
+                let _ = self.0.try_send((about, event.clone()));
             }
         }
     }
 }
 
-async fn write(context: Context, mut notes: mpsc::Receiver<(ObjectReference, Note)>) {
-    while let Some((about, note)) = notes.recv().await {
-        let type_ = if note.warning { EventType::Warning } else { EventType::Normal };
+async fn write(context: Context, mut events: mpsc::Receiver<(ObjectReference, Event)>) {
+    while let Some((about, event)) = events.recv().await {
+        let type_ = if event.warning { EventType::Warning } else { EventType::Normal };
         // Events with the same reason and action are merged into a series that keeps only the first message.
         // So give each Event about a partition move its own action, derived from its message.
-        let action = match MOVE_REASONS.contains(&note.reason) {
-            true => format!("Move-{:016x}", fnv1a(note.message.as_bytes())),
+        let action = match MOVE_REASONS.contains(&event.reason) {
+            true => format!("Move-{:016x}", fnv1a(event.message.as_bytes())),
             false => "Plan".to_owned(),
         };
-        context.publish_event(&about, type_, Relayed(note.reason), &action, note.message).await;
+        context.publish_event(&about, type_, event.reason, &action, event.message).await;
     }
 }
 

@@ -176,7 +176,7 @@ fn reevaluate(handle: &Handle, names: &[String]) {
 fn apply_response(handle: &Handle, name: &str, response: Option<KafkaTopic>) {
     let mut state = handle.state();
     if let Some(topic) = response {
-        state.controller.take_topic_answer(Arc::new(trim(topic).with_open_requests()));
+        state.controller.apply_topic_response(Arc::new(trim(topic).with_open_requests()));
     }
     state.controller.status_done(name);
     drop(state);

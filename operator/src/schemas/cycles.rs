@@ -31,7 +31,7 @@ pub fn reject_cycles<'a>(objects: &[&'a KafkaSchema]) -> Vec<(&'a KafkaSchema, O
             "spec.references[{name}] forms a cycle with the subject {subject}, so each new version would \
              trigger another: set a version in the reference"
         );
-        Some((*object, Outcome::refused(Reason::ReferenceCycle.as_str(), message)))
+        Some((*object, Outcome::refused(Reason::ReferenceCycle, message)))
     };
     objects.iter().filter_map(refuse_one).collect()
 }

@@ -60,17 +60,17 @@ impl State {
     /// captured together, because a watch may deliver a newer version before the write, which an old decision
     /// must not overwrite (safety rule 1).
     pub fn plan(&mut self, now: Timestamp) -> (Plan, Versions) {
-        let mut plan = self.controller.plan_unreported(now);
+        let mut plan = self.controller.plan(now);
         // Take only as many objects as are written at once, because the next election waits for them.
         let proposed = self.proposals.next_chunks(&self.controller, CONCURRENT_WRITES);
         for chunk in proposed.into_iter().chain(self.chunks_with_old_metadata()).take(CONCURRENT_WRITES) {
             if let Some(spec) = self.controller.chunk(chunk)
-                && plan.chunks.iter().all(|write| write.chunk != chunk)
+                && plan.partitions.iter().all(|write| write.chunk != chunk)
             {
-                plan.chunks.push(ChunkWrite { chunk, create: false, spec: spec.clone() });
+                plan.partitions.push(ChunkWrite { chunk, create: false, spec: spec.clone() });
             }
         }
-        let versions = plan.chunks.iter().map(|write| self.objects.version(write.chunk)).collect();
+        let versions = plan.partitions.iter().map(|write| self.objects.version(write.chunk)).collect();
         (plan, versions)
     }
 

@@ -49,13 +49,13 @@ pub struct Summary {
     /// removed.
     pub staying: i32,
     /// Number of replicas on each broker that is being drained but keeps running.
-    pub emptying: BTreeMap<i32, i32>,
+    pub draining: BTreeMap<i32, i32>,
     /// Brokers that should receive replicas from the brokers being drained, but are down.
-    pub away: BTreeSet<i32>,
+    pub unavailable_receivers: BTreeSet<i32>,
     /// Topics that block draining, because they have more replicas than there are remaining brokers.
-    pub stuck: Vec<String>,
+    pub too_wide_topics: Vec<String>,
     /// Paused topics that block the draining of a broker, because the operator does not move their replicas.
-    pub left_alone: Vec<String>,
+    pub paused_topics: Vec<String>,
     /// An explanation if the remaining brokers lack the space for a drain.
     pub drain_shortfall: Option<String>,
     /// The state of the rebalance that the `milena.dev/rebalance` annotation requests.
@@ -109,12 +109,12 @@ pub fn summarize(state: &State) -> Summary {
         moved: size(summary.moved),
         settled: summary.settled,
         staying: size(summary.staying),
-        emptying: summary.emptying.into_iter().map(|(id, replicas)| (id, size(replicas))).collect(),
-        away: summary.away,
-        stuck: summary.stuck,
-        left_alone: summary.left_alone,
-        drain_shortfall: state.controller.drain_shortfall(),
-        rebalance: state.controller.rebalance_status(),
+        draining: summary.draining.into_iter().map(|(id, replicas)| (id, size(replicas))).collect(),
+        unavailable_receivers: summary.unavailable_receivers,
+        too_wide_topics: summary.too_wide_topics,
+        paused_topics: summary.paused_topics,
+        drain_shortfall: summary.drain_shortfall,
+        rebalance: summary.rebalance,
         evictable: state.controller.evictable_pods(&unready, false),
         evictable_in_roll: state.controller.evictable_pods(&unready, true),
         balance: summary.balance,

@@ -107,7 +107,7 @@ fn metadata_updates_take_short_rounds_so_that_elections_come_between() {
         clusters.chunk(Change::Applied(object("KafkaPartitions", &name, 2, json!({ "cluster": CLUSTER }))));
     }
     let (plan, _) = known(&clusters).unwrap().state().plan(k8s_openapi::jiff::Timestamp::UNIX_EPOCH);
-    assert_eq!(plan.chunks.len(), CONCURRENT_WRITES);
+    assert_eq!(plan.partitions.len(), CONCURRENT_WRITES);
 }
 
 #[test]
@@ -132,7 +132,7 @@ fn write_uses_the_version_that_the_plan_saw() {
     // The operator has planned a write based on version 7. Before it writes, the watch delivers version 9, in
     // which the partition leader changed the ISR.
     clusters.chunk(Change::Applied(chunk(9, "0.9f2c41d7-0")));
-    assert_eq!(plan.chunks.len(), 1);
+    assert_eq!(plan.partitions.len(), 1);
     assert_eq!(versions, [Some("7".to_owned())], "a write over version 9 would revert the change");
     assert_eq!(handle.state().objects.version(0).as_deref(), Some("9"));
 }
@@ -180,7 +180,10 @@ fn topic_deleted_with_its_cluster_keeps_data_for_restore() {
         }
         clusters.cluster(Change::Applied(cluster()));
         let (plan, _) = known(&clusters).unwrap().state().plan("2026-01-01T00:00:00Z".parse().unwrap());
-        assert!(plan.chunks[0].spec.partitions.contains_key(key) && plan.chunks[0].spec.deleted.is_empty());
+        assert!(
+            plan.partitions[0].spec.partitions.contains_key(key)
+                && plan.partitions[0].spec.deleted.is_empty()
+        );
     }
 }
 

@@ -11,7 +11,7 @@ use milena_crds::{
     mirror::MirrorPlans,
     names,
     partition::{Offline, PartitionKey, PartitionState, RemoteState},
-    settings::{Config, usual},
+    settings::{Config, cluster_defaults},
 };
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -106,7 +106,7 @@ impl Settings {
             all: spec.config.clone(),
             own: own.filter_map(|(id, config)| Some((id.parse().ok()?, config.clone()))).collect(),
             groups: spec.config_by_group.clone(),
-            usual: usual(spec.broker_count()),
+            usual: cluster_defaults(spec.broker_count()),
             brokers: spec.broker_count(),
         }
     }

@@ -7,10 +7,10 @@ use milena_reasons::Reason;
 
 use crate::disk_usage::MAX_DISK_PERCENT;
 use crate::placement::{Imbalance, PERCENT, Resource, SelectedMove};
-use crate::plan::Note;
+use crate::plan::Event;
 
-/// The `reason` values of the Kubernetes Events that each report one leader or replica move.
-pub const MOVE_REASONS: [&str; 2] = [Reason::LeaderMoves.as_str(), Reason::ReplicaMoves.as_str()];
+/// The reasons of the Kubernetes Events that each report one leader or replica move.
+pub const MOVE_REASONS: [Reason; 2] = [Reason::LeaderMoves, Reason::ReplicaMoves];
 
 /// The status of load-based balancing, for a KafkaCluster condition.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -18,7 +18,7 @@ pub struct BalanceStatus {
     /// Whether the brokers' load is within the tolerance, or `None` while it is not being measured.
     pub is_even: Option<bool>,
     /// The condition's reason.
-    pub reason: &'static str,
+    pub reason: Reason,
     /// The condition's message: the imbalance or the blocker, and what to do.
     pub message: String,
     /// The kind of load (disk or traffic) and the broker that the numbers in the message refer to, if any.
@@ -42,14 +42,14 @@ pub(super) enum Blocker {
 
 impl BalanceStatus {
     fn new(is_even: Option<bool>, reason: Reason, message: String) -> Self {
-        Self { is_even, reason: reason.as_str(), message, about: None }
+        Self { is_even, reason, message, about: None }
     }
 
     /// Returns whether this status only says that the brokers have not reported their load yet, which lasts
     /// only briefly.
     #[must_use]
     pub fn is_passing(&self) -> bool {
-        self.reason == Reason::Measuring.as_str()
+        self.reason == Reason::Measuring
     }
 
     /// Returns whether two statuses differ at most in their numbers.
@@ -138,7 +138,7 @@ fn differing(difference: Imbalance, reason: Reason, more: &str) -> BalanceStatus
 }
 
 /// Returns the Event for one move. `origin` is set if the move follows the producers' zone.
-pub(super) fn note(topic: &str, choice: &SelectedMove, origin: Option<&Origin>) -> Note {
+pub(super) fn move_event(topic: &str, choice: &SelectedMove, origin: Option<&Origin>) -> Event {
     let SelectedMove { key, partition: moved, why, .. } = choice;
     let (from, gone) = (why.high.0, moved.donors().next());
     let (partition, to) = (format!("{topic}-{}", key.partition), why.low.0);
@@ -165,7 +165,7 @@ pub(super) fn note(topic: &str, choice: &SelectedMove, origin: Option<&Origin>) 
             )
         },
     );
-    Note { topic: None, warning: false, reason: reason.as_str(), message: format!("{what}: {cause}") }
+    Event { topic: None, warning: false, reason, message: format!("{what}: {cause}") }
 }
 
 fn describe_imbalance(Imbalance { resource, high: (high, more), low: (low, less) }: Imbalance) -> String {

@@ -71,7 +71,7 @@ impl Samples {
     }
 
     /// Records that partitions are moving.
-    pub(super) fn note_moves(&mut self, now: Timestamp) {
+    pub(super) fn record_moves(&mut self, now: Timestamp) {
         self.interrupt();
         self.last_move = Some(now);
     }

@@ -6,7 +6,7 @@ use milena_crds::KafkaMirrorSpec;
 use milena_crds::mirror::{MirrorRecord, PartitionSet, Phase, Serving};
 use milena_reasons::Reason;
 
-use super::MirrorNote;
+use super::MirrorEvent;
 use super::snapshot::MirrorSnapshot;
 
 /// Maximum number of topics that a mirror lists as diverged from the source. The limit bounds the size of the
@@ -20,22 +20,22 @@ pub(super) fn reconcile(
     record: &mut MirrorRecord,
     spec: &KafkaMirrorSpec,
     snapshot: &MirrorSnapshot<'_>,
-) -> Option<MirrorNote> {
-    let note = detect_cutover(record, snapshot);
+) -> Option<MirrorEvent> {
+    let event = detect_cutover(record, snapshot);
     resume_failback(record, snapshot);
     track_diverged(record, snapshot);
     // `has_stale_spec` keeps a `spec.serving: Source` that is left over from before the cutover from starting
     // a failback. Clear the flag once the spec stops asking for a failback, because any later request for one
     // is a deliberate change by a user.
     record.has_stale_spec &= spec.serving == Serving::Source && spec.keep_source_in_step;
-    note
+    event
 }
 
 /// Detects a cutover that is missing from the mirror's persisted state, as after an etcd restore. The sign is
 /// that the state says that the source serves clients, although no partition is mirrored from the source. A
 /// broker must confirm this, because the operator may just not have seen the partition states from a recent
 /// failback yet.
-fn detect_cutover(record: &mut MirrorRecord, snapshot: &MirrorSnapshot<'_>) -> Option<MirrorNote> {
+fn detect_cutover(record: &mut MirrorRecord, snapshot: &MirrorSnapshot<'_>) -> Option<MirrorEvent> {
     let plan = &mut record.plan;
     let is_before_cutover = !matches!(plan.phase, Phase::Here | Phase::Returning) && !record.decided;
     let is_local = !snapshot.partitions.is_empty() && snapshot.following().next().is_none();
@@ -47,7 +47,7 @@ fn detect_cutover(record: &mut MirrorRecord, snapshot: &MirrorSnapshot<'_>) -> O
     let message = "the mirror's topics were already cut over, so this cluster keeps serving them. Was etcd restored from \
                    a backup? Set spec.serving: Here";
     let (mirror, reason) = (plan.name.clone(), Reason::AlreadyCutOver.to_string());
-    Some(MirrorNote { mirror, warning: true, reason, message: message.to_owned() })
+    Some(MirrorEvent { mirror, warning: true, reason, message: message.to_owned() })
 }
 
 /// Puts the mirror back into the failback phase if the operator ended that phase too early. That happens if a

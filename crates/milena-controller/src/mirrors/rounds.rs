@@ -19,7 +19,7 @@ use milena_crds::{KafkaMirror, names};
 use milena_reasons::{Reason, Relayed};
 
 use super::snapshot::MirrorSnapshot;
-use super::{IDLE_POLL_INTERVAL, MirrorNote, Now, Obstacle, Switch, blockers, missing};
+use super::{IDLE_POLL_INTERVAL, MirrorEvent, Now, Obstacle, Switch, blockers, missing};
 
 /// Shortest interval between broker polls while a cutover or failback blocks clients. As a phase goes on, the
 /// interval grows to a tenth of the time spent in that phase.
@@ -83,7 +83,7 @@ pub(super) struct Round<'a> {
     pub(super) record: &'a mut MirrorRecord,
     pub(super) progress: &'a mut Progress,
     pub(super) now: Now,
-    pub(super) notes: &'a mut Vec<MirrorNote>,
+    pub(super) events: &'a mut Vec<MirrorEvent>,
 }
 
 /// Returns whether the lag is small enough to fetch the rest almost immediately.
@@ -273,9 +273,9 @@ impl Round<'_> {
             return self.in_progress();
         }
         if self.record.plan.without_source {
-            self.note(true, Reason::CutWithoutSource, missing::summary(&self.record.may_be_missing));
+            self.push_event(true, Reason::CutWithoutSource, missing::summary(&self.record.may_be_missing));
         } else {
-            self.note(
+            self.push_event(
                 false,
                 Reason::CutDone,
                 format!("cutover completed: this cluster serves {}", self.completion_summary()),
@@ -321,7 +321,7 @@ impl Round<'_> {
 
     fn finish_failback(&mut self) -> Option<Obstacle> {
         if self.snapshot.not_following().next().is_none() {
-            self.note(
+            self.push_event(
                 false,
                 Reason::ReturnDone,
                 format!("failback completed: the source cluster serves {}", self.completion_summary()),
@@ -349,7 +349,7 @@ impl Round<'_> {
         let pause =
             INITIAL_BACKOFF.saturating_mul(2_u32.saturating_pow(self.progress.failures)).min(MAX_BACKOFF);
         let obstacle = Obstacle::new(reason, format!("{why}; retrying in {} s", pause.as_secs()));
-        self.note(true, reason, obstacle.message.clone());
+        self.push_event(true, reason, obstacle.message.clone());
         self.enter(back_to);
         self.progress.failures = self.progress.failures.saturating_add(1);
         self.progress.given_up = Some((obstacle.clone(), self.now.monotonic.saturating_add(pause)));
@@ -392,8 +392,8 @@ impl Round<'_> {
         format!("{} partitions; the switchover took {took} ms", self.snapshot.partitions.len())
     }
 
-    fn note(&mut self, warning: bool, reason: Reason, message: String) {
+    fn push_event(&mut self, warning: bool, reason: Reason, message: String) {
         let mirror = self.record.plan.name.clone();
-        self.notes.push(MirrorNote { mirror, warning, reason: reason.to_string(), message });
+        self.events.push(MirrorEvent { mirror, warning, reason: reason.to_string(), message });
     }
 }

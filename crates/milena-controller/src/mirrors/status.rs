@@ -13,7 +13,7 @@ use milena_reasons::condition_type::{CAUGHT_UP, READY};
 
 use super::rounds::{WRITE_BACK_BEHIND, is_caught_up};
 use super::snapshot::MirrorSnapshot;
-use super::{MirrorNote, Obstacle, blockers, missing};
+use super::{MirrorEvent, Obstacle, blockers, missing};
 
 /// Maximum number of topics listed in a status.
 const MAX_TOPICS: usize = 200;
@@ -163,7 +163,7 @@ pub fn new_troubles(
     mirror: &str,
     old: Option<&KafkaMirrorStatus>,
     new: &KafkaMirrorStatus,
-) -> Vec<MirrorNote> {
+) -> Vec<MirrorEvent> {
     const REASONS_WITHOUT_EVENT: [Reason; 11] = [
         Reason::Following,
         Reason::Here,
@@ -180,15 +180,15 @@ pub fn new_troubles(
     let mut reported: Vec<&str> =
         old.iter().flat_map(|old| &old.conditions).map(|one| one.reason.as_str()).collect();
     reported.extend(REASONS_WITHOUT_EVENT.map(Reason::as_str));
-    let mut notes = Vec::new();
+    let mut events = Vec::new();
     for Condition { reason, message, .. } in &new.conditions {
         if !reported.contains(&reason.as_str()) {
             reported.push(reason);
             let (mirror, reason, message) = (mirror.to_owned(), reason.clone(), message.clone());
-            notes.push(MirrorNote { mirror, warning: true, reason, message });
+            events.push(MirrorEvent { mirror, warning: true, reason, message });
         }
     }
-    notes
+    events
 }
 
 /// Returns whether `new` should be written, given the previous status and its age.

@@ -24,7 +24,6 @@ const MAX_PIN_CHARS: usize = 200;
 
 /// The state of a requested or advisable rebalance, for a KafkaCluster condition.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct RebalanceStatus {
     /// The condition's reason.
     pub reason: Reason,

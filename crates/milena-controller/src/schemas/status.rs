@@ -10,8 +10,7 @@ use super::Outcome;
 
 /// Condition reasons which say that the schema registry accepted or rejected a KafkaSchema. They remain valid
 /// while the registry is unavailable.
-const VERDICTS: [&str; 3] =
-    [Reason::Ready.as_str(), Reason::Incompatible.as_str(), Reason::InvalidSchema.as_str()];
+const VERDICTS: [Reason; 3] = [Reason::Ready, Reason::Incompatible, Reason::InvalidSchema];
 /// Maximum length of a message, in characters. The registry may quote whole schemas.
 const MAX_MESSAGE: usize = 4000;
 
@@ -31,26 +30,27 @@ pub fn status(
         (status.id, status.version) = (None, None);
     }
     status.compatibility = compatibility;
-    let is_judged =
-        |one: &Condition| one.observed_generation == generation && VERDICTS.contains(&one.reason.as_str());
+    let is_judged = |one: &Condition| {
+        one.observed_generation == generation && VERDICTS.iter().any(|it| one.reason == it.as_str())
+    };
     let (value, reason, message) = match outcome {
         Outcome::Registered { id, version, .. } => {
             (status.id, status.version) = (Some(*id), Some(*version));
             (
                 "True",
-                Reason::Ready.as_str(),
+                Reason::Ready,
                 format!("registered as version {version} of subject {subject} with schema id {id}"),
             )
         }
         Outcome::Refused { reason, message } => ("False", *reason, shorten(message)),
         Outcome::Unanswered(_) if before.as_ref().is_some_and(is_judged) => return status,
-        Outcome::Unanswered(why) => ("False", Reason::WaitingForRegistry.as_str(), shorten(why)),
+        Outcome::Unanswered(why) => ("False", Reason::WaitingForRegistry, shorten(why)),
     };
     let since = before.filter(|before| before.status == value).map(|before| before.last_transition_time);
     status.conditions = vec![Condition {
         type_: READY.to_owned(),
         status: value.to_owned(),
-        reason: reason.to_owned(),
+        reason: reason.to_string(),
         message,
         observed_generation: generation,
         last_transition_time: since.unwrap_or(now),

@@ -7,6 +7,7 @@ use k8s_openapi::jiff::SignedDuration;
 use milena_cluster_protocol::disk_topics::DiskTopic;
 use milena_crds::partition::{PartitionState, RememberedState, Report};
 use milena_crds::{KafkaTopicSpec, names};
+use milena_reasons::Reason;
 use uuid::Uuid;
 
 use super::World;
@@ -96,7 +97,7 @@ fn new_topic_adopts_logs_with_its_name() {
     lists(&mut world, 1, [(OLD, found)]);
     assert_eq!((world.id("a"), world.states("a").len()), (OLD, 3), "the earlier partition count is kept");
     assert_eq!(world.topics["a"].metadata.annotations.as_ref().unwrap()[names::TOPIC_ID], OLD.to_string());
-    assert!(world.notes.iter().any(|note| note.reason == "RecordsFound"));
+    assert!(world.events.iter().any(|event| event.reason == Reason::RecordsFound));
     let before = state(&world, &[1, 0]);
     remember(&mut world, Some(&before));
     let after = world.states("a");
@@ -308,10 +309,11 @@ fn reapplied_manifest_reports_earlier_records_once() {
     world.settle();
     assert_eq!((world.id("a"), world.reason("a").as_str()), (id, "Ready"));
     assert!(world.condition("a").message.contains(&id.to_string()), "{:?}", world.condition("a"));
-    let notes = |world: &World| world.notes.iter().filter(|note| note.reason == "EarlierRecords").count();
-    assert_eq!(notes(&world), 1);
+    let events =
+        |world: &World| world.events.iter().filter(|event| event.reason == Reason::EarlierRecords).count();
+    assert_eq!(events(&world), 1);
     world.restart_controller();
     world.set_liveness(0, Liveness::Alive);
     world.settle();
-    assert_eq!(notes(&world), 1, "only once");
+    assert_eq!(events(&world), 1, "only once");
 }

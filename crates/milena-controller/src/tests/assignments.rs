@@ -43,7 +43,7 @@ fn new_partitions_go_where_the_annotation_says() {
     // Existing partitions are not reassigned.
     assert_eq!(replicas(&world)[0], [2, 1]);
     assert_eq!(replicas(&world)[3..], [vec![2, 1], vec![2, 1]]);
-    assert_eq!((annotations(&world), world.notes.len()), (0, 0));
+    assert_eq!((annotations(&world), world.events.len()), (0, 0));
 }
 
 #[test]
@@ -70,12 +70,12 @@ fn invalid_assignment_is_reported_until_corrected() {
     assert_eq!((replicas(&world), world.reason("a").as_str()), (vec![vec![2, 0]], "Ready"));
     // An assignment annotation that comes after all partitions exist is removed, with an `InvalidAssignment`
     // Event.
-    world.notes.clear();
+    world.events.clear();
     for late in ["all of it", "1=0,1"] {
         annotate(&mut world, "a", &[(names::ASSIGN, late)]);
         world.settle();
         assert_eq!((annotations(&world), world.reason("a").as_str()), (0, "Ready"));
-        assert_eq!(world.notes.pop().unwrap().reason, "InvalidAssignment");
+        assert_eq!(world.events.pop().unwrap().reason.as_str(), "InvalidAssignment");
     }
 }
 

@@ -1,6 +1,6 @@
 //! Topics that use the cluster's default replication factor.
 
-use milena_crds::settings::usual;
+use milena_crds::settings::cluster_defaults;
 use milena_crds::{ConfigValue, KafkaTopicSpec};
 
 use super::World;
@@ -20,7 +20,7 @@ fn set_default(world: &mut World, replicas: Option<&str>) {
         Some(replicas) => cluster.config.insert(name, ConfigValue::from(replicas)),
         None => cluster.config.remove(&name),
     };
-    world.set_cluster(Some(Cluster { usual: usual(cluster.brokers), ..cluster }));
+    world.set_cluster(Some(Cluster { defaults: cluster_defaults(cluster.brokers), ..cluster }));
 }
 
 fn create(world: &mut World, name: &str) -> Vec<usize> {

@@ -9,6 +9,7 @@ use milena_crds::{
     names,
     rollback::{CLUSTER, RollbackReport},
 };
+use milena_reasons::Reason;
 use uuid::Uuid;
 
 use super::World;
@@ -59,7 +60,10 @@ fn soft_deleted_topic_is_restored_with_higher_epochs() {
     );
     assert!(summary.missing.is_empty());
     assert!(
-        world.notes.iter().any(|note| note.reason == "TopicsDeleted" && note.message.contains("restore a"))
+        world
+            .events
+            .iter()
+            .any(|event| event.reason == Reason::TopicsDeleted && event.message.contains("restore a"))
     );
     // Broker changes cause no writes while the topic is soft-deleted.
     world.kill(0);
@@ -151,13 +155,14 @@ fn recreated_topic_is_empty_and_mentions_soft_deleted_topic() {
         "{}",
         world.condition("a").message
     );
-    let notes =
-        |world: &World| world.notes.iter().filter(|note| note.reason == "EarlierTopicDeleted").count();
-    assert_eq!(notes(&world), 1);
+    let events = |world: &World| {
+        world.events.iter().filter(|event| event.reason == Reason::EarlierTopicDeleted).count()
+    };
+    assert_eq!(events(&world), 1);
     world.now += SignedDuration::from_hours(25);
     world.settle();
     assert!(!world.condition("a").message.contains("restore"), "{}", world.condition("a").message);
-    assert!(is_recorded(&world, old) && notes(&world) == 1);
+    assert!(is_recorded(&world, old) && events(&world) == 1);
 }
 
 #[test]
@@ -267,9 +272,9 @@ fn failed_soft_deletion_is_retried() {
     let id = world.id("a");
     world.delete("a", Removal::Seen);
     let plan = world.controller.plan(world.now);
-    world.controller.chunk_failed(&plan.chunks[0]);
-    assert_eq!(world.controller.plan(world.now).chunks, plan.chunks);
-    world.controller.chunk_failed(&plan.chunks[0]);
+    world.controller.chunk_failed(&plan.partitions[0]);
+    assert_eq!(world.controller.plan(world.now).partitions, plan.partitions);
+    world.controller.chunk_failed(&plan.partitions[0]);
     world.settle();
     assert!(!is_recorded(&world, id) && records(&world).len() == 1);
 }

@@ -32,7 +32,12 @@ fn annotate(world: &mut World, text: &str) {
 }
 
 fn note_messages(world: &World, reason: &str) -> Vec<String> {
-    world.notes.iter().filter(|note| note.reason == reason).map(|note| note.message.clone()).collect()
+    world
+        .events
+        .iter()
+        .filter(|event| event.reason.as_str() == reason)
+        .map(|event| event.message.clone())
+        .collect()
 }
 
 fn fail_over(world: &mut World, broker: i32) {
@@ -94,14 +99,14 @@ fn failed_election_request_is_reported() {
         ("unclean:7", "partition does not exist"),
         ("clean:0", "invalid election 'clean:0'"),
     ] {
-        world.notes.clear();
+        world.events.clear();
         annotate(&mut world, text);
-        let notes = note_messages(&world, "ElectionNotHeld");
-        assert!(notes.len() == 1 && notes[0].contains(says), "{notes:?}");
+        let events = note_messages(&world, "ElectionNotHeld");
+        assert!(events.len() == 1 && events[0].contains(says), "{events:?}");
         assert_eq!(world.states("a"), before);
     }
     // A partition with a leader needs no unclean election.
-    world.notes.clear();
+    world.events.clear();
     annotate(&mut world, "unclean:0");
     assert_eq!((note_messages(&world, "ElectionNotHeld").len(), world.states("a")), (0, before));
 }
@@ -132,8 +137,8 @@ fn unclean_election_needs_request_and_reports_loss() {
     let state = &world.states("a")[0];
     assert_eq!((state.leader, state.isr.len(), state.elr.len()), (Some(other), 1, 0));
     assert_eq!(world.unclean, 1);
-    let notes = note_messages(&world, "UncleanElection");
-    assert!(notes.len() == 1 && notes[0].contains("lost"), "{notes:?}");
+    let events = note_messages(&world, "UncleanElection");
+    assert!(events.len() == 1 && events[0].contains("lost"), "{events:?}");
     // The previous leader returns as a follower.
     world.start(leader, true);
     world.settle();

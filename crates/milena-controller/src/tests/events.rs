@@ -1,4 +1,5 @@
 use milena_crds::partition::{Generation, Offline, PartitionKey};
+use milena_reasons::Reason;
 
 use super::World;
 use crate::{Broker, Liveness};
@@ -67,7 +68,7 @@ fn a_machine_that_lost_power_is_recovered_from_and_reported() {
     world.settle();
     let state = &world.states("a")[0];
     assert_eq!((state.leader, state.isr[0].generation.unclean_starts), (Some(0), 1));
-    let loss = world.notes.iter().find(|note| note.reason == "PossibleLoss").unwrap();
+    let loss = world.events.iter().find(|event| event.reason == Reason::PossibleLoss).unwrap();
     assert_eq!(loss.topic.as_deref(), Some("a"));
 }
 
@@ -134,14 +135,14 @@ fn election_is_reported_once_when_it_is_stored() {
     world.start(0, true);
     let mut timed_out = Vec::new();
     for _ in 0..2 {
-        let plan = world.controller.plan_unreported(world.now);
-        assert!(plan.notes.is_empty() && plan.elections.is_empty());
-        world.controller.chunk_failed(&plan.chunks[0]);
-        assert_eq!(world.controller.report_stored_elections(), crate::Plan::default());
-        timed_out = plan.chunks;
+        let plan = world.controller.plan(world.now);
+        assert!(plan.events.is_empty());
+        world.controller.chunk_failed(&plan.partitions[0]);
+        assert_eq!(world.controller.report_stored_elections(), crate::ElectionReport::default());
+        timed_out = plan.partitions;
     }
     world.controller.apply_chunk(0, timed_out.remove(0).spec);
     let report = world.controller.report_stored_elections();
-    assert_eq!((report.notes.len(), report.elections), (1, [("LeadersRestarted", 3)].into()));
-    assert_eq!(world.controller.report_stored_elections(), crate::Plan::default());
+    assert_eq!((report.events.len(), report.partitions), (1, [(Reason::LeadersRestarted, 3)].into()));
+    assert_eq!(world.controller.report_stored_elections(), crate::ElectionReport::default());
 }

@@ -74,7 +74,7 @@ fn restarted_controller_reads_the_awaited_id_from_data_or_from_an_old_message() 
 fn topic_is_deleted_if_the_waiting_resource_goes_too() {
     let (mut world, id) = renaming();
     world.delete("old", Removal::Seen);
-    assert!(world.controller.plan(world.now).chunks.is_empty());
+    assert!(world.controller.plan(world.now).partitions.is_empty());
     world.delete("new", Removal::Seen);
     world.settle();
     assert!(world.controller.partitions(id).is_empty());

@@ -3,6 +3,7 @@
 
 use milena_crds::partition::{PartitionState, RememberedState};
 use milena_crds::{KafkaTopicSpec, names};
+use milena_reasons::Reason;
 
 use super::World;
 use crate::{Cluster, Removal};
@@ -130,7 +131,7 @@ fn recreated_topic_with_deleted_id_starts_empty() {
             assert!(world.controller.partitions(old).is_empty());
             assert!(world.chunks.values().any(|spec| spec.deleted.contains_key(&old.to_string())));
             assert_eq!((world.states("a").len(), world.reason("a")), (2, "Ready".to_owned()));
-            assert!(world.notes.iter().any(|note| note.reason == "TopicDeleted"));
+            assert!(world.events.iter().any(|event| event.reason == Reason::TopicDeleted));
         }
     }
 }

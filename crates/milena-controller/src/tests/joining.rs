@@ -61,7 +61,7 @@ fn manual_assignments_are_not_rebalanced() {
     world.start(0, true);
     settle(&mut world);
     assert_eq!(counts(&world, &["a"]), [0, 0, 12]);
-    assert_eq!(world.controller.rebalance_status(), None);
+    assert_eq!(world.controller.summary().rebalance, None);
     // A new broker receives its share of the unpinned partitions, but the existing brokers are not rebalanced.
     super::paused::annotate(&mut world, "a", names::PINNED, "0-8");
     set_brokers(&mut world, 4, &[]);
@@ -71,7 +71,7 @@ fn manual_assignments_are_not_rebalanced() {
     request_moves(&mut world, "a", &all);
     settle(&mut world);
     assert_eq!(counts(&world, &["a"]), [0, 0, 12, 0]);
-    assert_eq!(world.controller.rebalance_status(), None);
+    assert_eq!(world.controller.summary().rebalance, None);
 }
 
 fn pins<'a>(world: &'a World, topic: &str) -> Option<&'a str> {
@@ -273,18 +273,18 @@ fn progress_counts_survive_operator_restarts() {
         world.settle();
         let summary = world.controller.summary();
         let left = summary.moving + summary.to_move;
-        assert!(left <= last && summary.emptying[&1] >= summary.to_move);
+        assert!(left <= last && summary.draining[&1] >= summary.to_move);
         (greatest, last) = (greatest.max(summary.moved), left);
         if !lead(&mut world) {
             break;
         }
         if summary.moved > 0 {
             world.restart_controller();
-            world.controller.take_over(summary.moved);
+            world.controller.activate(summary.moved);
         }
     }
     let summary = world.controller.summary();
-    assert_eq!((summary.moved, summary.to_move, summary.emptying[&1]), (0, 0, 0));
+    assert_eq!((summary.moved, summary.to_move, summary.draining[&1]), (0, 0, 0));
     assert!(greatest > 0, "{greatest}");
 }
 
@@ -299,6 +299,6 @@ fn paused_topic_blocks_draining() {
     set_brokers(&mut world, 2, &[1]);
     settle(&mut world);
     let summary = world.controller.summary();
-    assert_eq!((summary.left_alone, summary.emptying[&1]), (vec!["a".to_owned()], 2));
+    assert_eq!((summary.paused_topics, summary.draining[&1]), (vec!["a".to_owned()], 2));
     assert_eq!(settled(&world), [0, 1], "broker 1 has lost no replicas");
 }

@@ -351,9 +351,9 @@ fn failed_move_publishes_no_event() {
         fixture.world.controller.apply_usage(response);
     }
     let plan = fixture.world.controller.plan(fixture.world.now);
-    fixture.world.controller.chunk_failed(&plan.chunks[0]);
+    fixture.world.controller.chunk_failed(&plan.partitions[0]);
     fixture.world.settle();
-    assert_eq!((plan.notes, fixture.moves(), fixture.traffic()), (vec![], vec![], vec![24, 0, 0]));
+    assert_eq!((plan.events, fixture.moves(), fixture.traffic()), (vec![], vec![], vec![24, 0, 0]));
     fixture.pass(LONG);
     assert_eq!(fixture.traffic(), [8, 8, 8]);
 }

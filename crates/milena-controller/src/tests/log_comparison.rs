@@ -5,6 +5,7 @@ use milena_crds::elections::{ElectionRequest, ElectionType};
 use milena_crds::names;
 use milena_crds::partition::Report;
 use milena_crds::settings::retention::UNCLEAN_ELECTION;
+use milena_reasons::Reason;
 
 use super::World;
 use crate::Liveness;
@@ -85,7 +86,7 @@ fn every_unclean_election_takes_the_most_complete_log() {
             respond(&mut world, replicas[loser], worse);
             respond(&mut world, replicas[winner], better);
             assert_eq!((leader(&world), world.unclean), (Some(replicas[winner]), 1), "{better:?}");
-            assert!(world.notes.iter().all(|note| note.reason != "ElectionNotHeld"));
+            assert!(world.events.iter().all(|event| event.reason != Reason::ElectionNotHeld));
         }
     }
 }
@@ -155,7 +156,7 @@ fn recovery_elects_a_nonmember_only_if_its_log_extends_the_members() {
         }
         assert_eq!(leader(&world), Some(if is_elected { nonmember } else { member }), "{other:?}");
         assert_eq!(world.states("a")[0].in_elr(member).is_some(), is_elected);
-        assert!(world.notes.iter().any(|note| note.reason == "PossibleLoss"));
+        assert!(world.events.iter().any(|event| event.reason == Reason::PossibleLoss));
     }
 }
 

@@ -136,7 +136,7 @@ fn aborted_round_is_retried_with_longer_timeout() {
     assert_eq!((fixture.steps(1, &[]), fixture.flags("orders")), (vec![Following], vec![true; 2]));
     fixture.clock += Duration::from_secs(1);
     assert_eq!(fixture.steps(4, &[])[3], Here);
-    let reasons: Vec<&str> = fixture.notes.iter().map(|note| note.reason.as_str()).collect();
+    let reasons: Vec<&str> = fixture.events.iter().map(|event| event.reason.as_str()).collect();
     assert_eq!(reasons, ["CutGivenUp", "CutGivenUp", "CutDone"]);
 }
 
@@ -188,9 +188,9 @@ fn forced_cutover_lists_possibly_missing_records() {
     );
     assert!(fixture.world.now.duration_since(missing.since.as_ref().unwrap().0).as_secs() >= 60);
     assert!(
-        fixture.notes[0].warning && fixture.notes[0].message.contains("7 records"),
+        fixture.events[0].warning && fixture.events[0].message.contains("7 records"),
         "{:?}",
-        fixture.notes
+        fixture.events
     );
 }
 
@@ -250,7 +250,7 @@ fn topics_report_mirror_deleted_before_cutover() {
     fixture.step(&Reports::new());
     assert_eq!((fixture.records.len(), fixture.flags("orders")), (0, vec![true; 2]));
     assert_eq!(
-        (fixture.world.reason("orders").as_str(), fixture.notes[0].reason.as_str()),
+        (fixture.world.reason("orders").as_str(), fixture.events[0].reason.as_str()),
         ("MirrorMissing", "MirrorMissing")
     );
     fixture.wanted = wanted;

@@ -3,6 +3,7 @@
 use milena_crds::moves::Moves;
 use milena_crds::names;
 use milena_crds::partition::{Member, PartitionState};
+use milena_reasons::Reason;
 
 use super::World;
 use crate::{Cluster, Liveness};
@@ -121,9 +122,10 @@ fn invalid_reassignment_is_reported_and_removed() {
     let before = replicas(&world, "a");
     request_moves(&mut world, "a", &[(0, &[9]), (5, &[1])]);
     settle(&mut world);
-    let notes: Vec<_> = world.notes.iter().filter(|note| note.reason == "ReassignmentRefused").collect();
-    assert!(notes.iter().any(|note| note.message.contains("broker 9 does not exist")), "{notes:?}");
-    assert!(notes.iter().any(|note| note.message.contains("partition 5")), "{notes:?}");
+    let events: Vec<_> =
+        world.events.iter().filter(|event| event.reason == Reason::ReassignmentRefused).collect();
+    assert!(events.iter().any(|event| event.message.contains("broker 9 does not exist")), "{events:?}");
+    assert!(events.iter().any(|event| event.message.contains("partition 5")), "{events:?}");
     world.change("a", |topic| {
         let annotations = topic.metadata.annotations.as_mut().unwrap();
         annotations.insert(names::REASSIGN.to_owned(), "all of it".to_owned());
@@ -217,12 +219,12 @@ fn topics_with_too_many_replicas_block_scale_down() {
     set_brokers(&mut world, 2, &[]);
     settle(&mut world);
     let summary = world.controller.summary();
-    assert_eq!((summary.stuck, summary.brokers_in_use.len()), (vec!["wide".to_owned()], 3));
+    assert_eq!((summary.too_wide_topics, summary.brokers_in_use.len()), (vec!["wide".to_owned()], 3));
     assert!(replicas(&world, "narrow").iter().all(|replicas| replicas != &[2]));
     world.change("wide", |topic| topic.spec.replicas = Some(2));
     settle(&mut world);
     let summary = world.controller.summary();
-    assert_eq!((summary.stuck, summary.brokers_in_use.len()), (vec![], 2));
+    assert_eq!((summary.too_wide_topics, summary.brokers_in_use.len()), (vec![], 2));
 }
 
 #[test]
@@ -234,7 +236,7 @@ fn temporarily_down_broker_does_not_mark_topics_as_blocking() {
     set_brokers(&mut world, 2, &[]);
     settle(&mut world);
     let summary = world.controller.summary();
-    assert_eq!((summary.stuck, summary.brokers_in_use.len()), (vec![], 3));
+    assert_eq!((summary.too_wide_topics, summary.brokers_in_use.len()), (vec![], 3));
     assert!(summary.to_move > 0);
     world.start(0, true);
     settle(&mut world);

@@ -2,6 +2,7 @@
 
 use milena_cluster_protocol::log_ends::PartitionRequest;
 use milena_crds::partition::{Generation, PartitionState, Report};
+use milena_reasons::Reason;
 
 use super::World;
 use crate::Broker;
@@ -59,8 +60,8 @@ fn longest_log_is_elected_once_all_members_respond() {
         assert_eq!(new.generation, now, "one entry changes");
     }
     assert_eq!((state.isr.len(), queried_brokers(&world)), (3, vec![]));
-    let notes: Vec<_> = world.notes.iter().filter(|note| note.reason == "PossibleLoss").collect();
-    assert!(notes.len() == 1 && notes[0].topic.as_deref() == Some("a"), "{notes:?}");
+    let events: Vec<_> = world.events.iter().filter(|event| event.reason == Reason::PossibleLoss).collect();
+    assert!(events.len() == 1 && events[0].topic.as_deref() == Some("a"), "{events:?}");
 }
 
 #[test]
@@ -137,7 +138,7 @@ fn member_with_intact_log_is_elected_normally() {
     world.set_broker(2, Broker { generation: before.in_isr(2).unwrap(), ..broker });
     world.settle();
     assert_eq!(world.states("a")[0].leader, Some(2));
-    assert!(world.notes.iter().all(|note| note.reason != "PossibleLoss"));
+    assert!(world.events.iter().all(|event| event.reason != Reason::PossibleLoss));
 }
 
 #[test]

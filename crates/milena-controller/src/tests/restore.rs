@@ -6,6 +6,7 @@ use k8s_openapi::jiff::SignedDuration;
 use milena_crds::KafkaTopicSpec;
 use milena_crds::partition::{Offline, PartitionKey, PartitionState, RememberedState};
 use milena_crds::restore::{COPIED, DeclaredRestore};
+use milena_reasons::Reason;
 use uuid::Uuid;
 
 use super::World;
@@ -89,8 +90,8 @@ fn latest_known_state_is_recovered_once_all_brokers_respond() {
     world.set_cluster(Some(Cluster { restored: None, ..world.cluster.clone().unwrap() }));
     world.settle();
     assert!(world.chunks.values().all(|object| object.restored.is_empty() && object.held.is_empty()));
-    let notes: Vec<_> = world.notes.iter().map(|note| note.reason).collect();
-    assert!(notes.contains(&"RestoreDeclared") && notes.contains(&"StatesRestored"), "{notes:?}");
+    let events: Vec<_> = world.events.iter().map(|event| event.reason.as_str()).collect();
+    assert!(events.contains(&"RestoreDeclared") && events.contains(&"StatesRestored"), "{events:?}");
 }
 
 #[test]
@@ -107,7 +108,7 @@ fn restore_waits_for_down_broker_until_it_is_excluded() {
     assert_eq!(world.controller.summary().awaited, [away].into());
     declare(&mut world, [away]);
     assert_eq!(world.states("a")[0].leader, newest.leader);
-    assert!(world.notes.iter().any(|note| note.reason == "RestoredWithout"));
+    assert!(world.events.iter().any(|event| event.reason == Reason::RestoredWithout));
 }
 
 #[test]
@@ -152,7 +153,7 @@ fn reported_newer_state_is_verified_first() {
     }
     assert!(world.states("a")[0].is_successor_of(&newer));
     assert_eq!(world.states("a")[0].isr, newer.isr);
-    assert!(world.notes.iter().any(|note| note.reason == "OlderStates"));
+    assert!(world.events.iter().any(|event| event.reason == Reason::OlderStates));
 }
 
 #[test]
@@ -350,6 +351,6 @@ fn state_from_volume_snapshots_overrides_newer_copy() {
         let back = world.states("a").remove(0);
         assert_eq!(back.leader, if from_snapshots { before.leader } else { after.leader });
         assert!(back.is_successor_of(&after));
-        assert_eq!(world.notes.iter().any(|note| note.reason == "PossibleLoss"), from_snapshots);
+        assert_eq!(world.events.iter().any(|event| event.reason == Reason::PossibleLoss), from_snapshots);
     }
 }

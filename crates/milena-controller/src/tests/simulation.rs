@@ -50,7 +50,9 @@ fn random_operation(sim: &mut Simulation, random: &mut Random, brokers: i32) {
     match operation {
         0 if sim.world.topics.len() > 1 => sim.world.delete(&topic, Removal::Seen),
         1 => sim.world.change(&topic, |topic| topic.spec.partitions += between(random, 1, brokers)),
-        2 if sim.world.controller.drain_shortfall().is_none() => scale_out(sim, between(random, 1, 4)),
+        2 if sim.world.controller.summary().drain_shortfall.is_none() => {
+            scale_out(sim, between(random, 1, 4))
+        }
         3 | 4 if is_spare => {
             if operation == 4 {
                 sim.world.kill(broker);
@@ -116,7 +118,7 @@ fn run_with_little_space(brokers: i32, seeds: Range<u64>) {
         for _ in 0..6 {
             random_operation(&mut sim, &mut random, brokers);
             let controller = &sim.world.controller;
-            assert!(controller.summary().to_move == 0 || controller.drain_shortfall().is_some());
+            assert!(controller.summary().to_move == 0 || controller.summary().drain_shortfall.is_some());
             balance(&mut sim);
         }
         moves += sim.balancing_moves();
@@ -255,10 +257,10 @@ fn drain_that_does_not_fit_starts_only_once_it_does() {
         let mut sim = mostly_full(3);
         sim.change(|cluster| cluster.leaving = [0].into());
         assert_eq!(sim.wait(2), 0);
-        assert!(sim.world.controller.drain_shortfall().unwrap().contains("broker 3 would need"));
+        assert!(sim.world.controller.summary().drain_shortfall.unwrap().contains("broker 3 would need"));
         remedy(&mut sim);
         sim.wait(1);
-        assert_eq!((sim.world.controller.drain_shortfall(), sim.bytes()[&0]), (None, 0));
+        assert_eq!((sim.world.controller.summary().drain_shortfall, sim.bytes()[&0]), (None, 0));
         sim.assert_spread();
     }
 }
@@ -289,7 +291,7 @@ fn drain_of_a_lost_broker_makes_the_moves_that_fit() {
     }
     assert!(matches!(hosted(&sim, 0), [1..20, 0, 4]), "{:?}", hosted(&sim, 0));
     assert_eq!(hosted(&sim, 1), [20, 4, 4]);
-    assert!(sim.bytes()[&3] > 82 * GIB && sim.world.controller.drain_shortfall().is_some());
+    assert!(sim.bytes()[&3] > 82 * GIB && sim.world.controller.summary().drain_shortfall.is_some());
     assert_eq!(sim.wait(2), 0);
     annotate(&mut sim.world, "paused", names::PAUSED, "false");
     sim.volume *= 2;
@@ -327,7 +329,7 @@ fn drain_stops_if_logs_outgrow_its_plan() {
     }
     sim.sizes.values_mut().for_each(|size| *size += *size / 10);
     sim.wait(2);
-    assert!(sim.world.controller.drain_shortfall().is_some());
+    assert!(sim.world.controller.summary().drain_shortfall.is_some());
 }
 
 #[test]
@@ -416,7 +418,7 @@ fn drain_waits_for_a_broker_instead_of_giving_up_a_zone() {
     sim.settle();
     sim.world.kill(3);
     sim.change(|cluster| cluster.leaving = [0].into());
-    assert_eq!((sim.settle(), sim.world.controller.summary().away), (0, [3].into()));
+    assert_eq!((sim.settle(), sim.world.controller.summary().unavailable_receivers), (0, [3].into()));
     sim.start(3);
     sim.settle();
     sim.assert_spread();
@@ -449,12 +451,12 @@ fn existing_placement_changes_only_on_request_and_as_previewed() {
     sim.wait(20);
     sim.world.controller.request_rebalance(Some("preview"));
     sim.wait(1);
-    let preview = sim.world.controller.rebalance_status().unwrap();
+    let preview = sim.world.controller.summary().rebalance.unwrap();
     assert_eq!((preview.reason, replicas(&sim.world, "a")), (Reason::RebalancePreview, before));
     sim.world.controller.request_rebalance(Some("start#2"));
     let copied = bytes(sim.settle());
     assert!(preview.message.contains(&copied), "{copied}: {preview:?}");
-    assert_eq!(sim.world.controller.rebalance_status().unwrap().completed.as_deref(), Some("start#2"));
+    assert_eq!(sim.world.controller.summary().rebalance.unwrap().completed.as_deref(), Some("start#2"));
     sim.assert_spread();
     assert!(sim.worst_failover() <= 25, "{}", sim.worst_failover());
 }
@@ -466,7 +468,7 @@ fn rebalance_repairs_a_topic_that_was_created_while_a_zone_was_down() {
     sim.create("a", 12, 3, GIB);
     sim.world.controller.request_rebalance(Some("start"));
     sim.wait(2);
-    assert_eq!(sim.world.controller.rebalance_status().unwrap().reason, Reason::RebalancePending);
+    assert_eq!(sim.world.controller.summary().rebalance.unwrap().reason, Reason::RebalancePending);
     [2, 5].into_iter().for_each(|id| sim.start(id));
     assert!(sim.settle() > 0);
     sim.assert_spread();
@@ -536,9 +538,9 @@ fn pins_are_named_while_they_keep_a_new_broker_below_its_share() {
             ["free", "held"].into_iter().for_each(|name| sim.create(name, 12, 3, GIB));
             annotate(&mut sim.world, "held", names::PINNED, pins);
             sim.settle();
-            assert_eq!(sim.world.controller.rebalance_status(), None);
+            assert_eq!(sim.world.controller.summary().rebalance, None);
             scale_out(&mut sim, 1);
-            let status = sim.world.controller.rebalance_status();
+            let status = sim.world.controller.summary().rebalance;
             assert_eq!(status.is_some(), blocks, "{zones} {pins}: {status:?}");
             let Some(status) = status else { continue };
             assert!(status.message.starts_with("broker 3 "), "{status:?}");
@@ -549,12 +551,12 @@ fn pins_are_named_while_they_keep_a_new_broker_below_its_share() {
                 KafkaClusterStatus { conditions, settled_brokers: Some(sim.brokers()), ..Default::default() };
             sim.world.restart_controller();
             sim.world.controller.resume_pin_advice(&stored);
-            sim.world.controller.take_over(0);
+            sim.world.controller.activate(0);
             sim.settle();
-            assert_eq!(sim.world.controller.rebalance_status(), Some(status));
+            assert_eq!(sim.world.controller.summary().rebalance, Some(status));
             annotate(&mut sim.world, "held", names::PINNED, "");
             sim.wait(1);
-            assert_eq!(sim.world.controller.rebalance_status(), None);
+            assert_eq!(sim.world.controller.summary().rebalance, None);
             sim.world.controller.request_rebalance(Some("start"));
             assert!(sim.settle() > 0);
             sim.assert_spread();
@@ -575,7 +577,7 @@ fn about_to_plan(brokers: i32, topics: i32) -> Simulation {
 #[test]
 fn election_does_not_wait_for_a_plan() {
     let Simulation { mut world, .. } = about_to_plan(12, 3);
-    assert!(world.controller.plan(world.now).chunks.is_empty() && world.is_planning());
+    assert!(world.controller.plan(world.now).partitions.is_empty() && world.is_planning());
     world.kill(0);
     world.step();
     assert!(!world.controller.leads_any(0) && world.is_planning());

@@ -2,6 +2,7 @@ use std::sync::Arc;
 
 use k8s_openapi::jiff::SignedDuration;
 use milena_crds::{ConfigValue, KafkaTopicSpec};
+use milena_reasons::Reason;
 
 use super::World;
 use crate::{Cluster, Removal};
@@ -126,7 +127,7 @@ fn more_replicas_than_brokers_is_reported() {
     world.create_with("a", spec, None);
     world.settle();
     assert_eq!(world.reason("a"), "TooFewBrokers");
-    assert!(world.notes.iter().any(|note| note.warning && note.message.contains("at most 2 replicas")));
+    assert!(world.events.iter().any(|event| event.warning && event.message.contains("at most 2 replicas")));
     let cluster = world.cluster.clone().unwrap();
     world.set_cluster(Some(Cluster { brokers: 3, ..cluster }));
     world.start(2, true);
@@ -262,11 +263,11 @@ fn late_write_response_for_deleted_topic_is_ignored() {
     world.settle();
     let response = Arc::new(world.topics["a"].clone());
     world.delete("a", Removal::Seen);
-    world.controller.take_topic_answer(response.clone());
+    world.controller.apply_topic_response(response.clone());
     assert_eq!(world.controller.summary().topics, 0);
     world.create("a", 2);
     world.settle();
-    world.controller.take_topic_answer(response);
+    world.controller.apply_topic_response(response);
     world.settle();
     assert_eq!(world.controller.partitions(world.id("a")).len(), 2);
 }
@@ -282,7 +283,7 @@ fn a_missing_topic_is_kept_for_a_day_and_reported() {
     let missing = world.controller.summary().missing;
     assert_eq!((missing.len(), missing[0].partitions), (1, 2));
     assert_eq!(missing[0].topic_id, id.to_string());
-    assert!(world.notes.iter().any(|note| note.reason == "TopicMissing"));
+    assert!(world.events.iter().any(|event| event.reason == Reason::TopicMissing));
     // The KafkaCluster's status stores the time at which the topic went missing. A restarted operator reads
     // it from there, so the deadline for deleting the topic's data does not move.
     let mut cluster = world.cluster.clone().unwrap();
@@ -336,14 +337,14 @@ fn deleted_partitions_object_is_recreated() {
     world.chunks.clear();
     world.controller.remove_chunk(0);
     let plan = world.controller.plan(world.now);
-    assert!(plan.chunks.len() == 1 && plan.chunks[0].create);
-    assert_eq!(plan.chunks[0].spec.partitions.values().next().unwrap(), &state[0].to_string());
-    world.controller.chunk_failed(&plan.chunks[0]);
-    assert_eq!(world.controller.plan(world.now).chunks, plan.chunks);
+    assert!(plan.partitions.len() == 1 && plan.partitions[0].create);
+    assert_eq!(plan.partitions[0].spec.partitions.values().next().unwrap(), &state[0].to_string());
+    world.controller.chunk_failed(&plan.partitions[0]);
+    assert_eq!(world.controller.plan(world.now).partitions, plan.partitions);
     // The response was lost, but the KafkaPartitions object was created.
-    world.controller.apply_chunk(0, plan.chunks[0].spec.clone());
-    world.controller.chunk_failed(&plan.chunks[0]);
-    assert_eq!(world.controller.plan(world.now).chunks, []);
+    world.controller.apply_chunk(0, plan.partitions[0].spec.clone());
+    world.controller.chunk_failed(&plan.partitions[0]);
+    assert_eq!(world.controller.plan(world.now).partitions, []);
 }
 
 #[test]
@@ -351,12 +352,12 @@ fn an_object_that_another_operator_created_first_is_built_on() {
     let mut world = World::new(1);
     world.create("a", 1);
     let plan = world.controller.plan(world.now);
-    assert!(plan.chunks[0].create);
-    let mut there = plan.chunks[0].clone();
+    assert!(plan.partitions[0].create);
+    let mut there = plan.partitions[0].clone();
     there.spec.partitions.clear();
     world.store(&there);
     world.controller.apply_chunk(0, there.spec);
-    world.controller.chunk_failed(&plan.chunks[0]);
+    world.controller.chunk_failed(&plan.partitions[0]);
     world.settle();
     assert_eq!(world.reason("a"), "Ready");
 }
@@ -412,17 +413,17 @@ fn failed_write_is_retried() {
     let mut world = World::new(1);
     world.create("a", 1);
     let plan = world.controller.plan(world.now);
-    assert_eq!(plan.chunks.len(), 1);
+    assert_eq!(plan.partitions.len(), 1);
     assert!(!world.controller.is_dirty());
-    world.controller.chunk_failed(&plan.chunks[0]);
-    assert_eq!(world.controller.plan(world.now).chunks, plan.chunks);
-    world.controller.apply_chunk(0, plan.chunks[0].spec.clone());
-    world.store(&plan.chunks[0]);
+    world.controller.chunk_failed(&plan.partitions[0]);
+    assert_eq!(world.controller.plan(world.now).partitions, plan.partitions);
+    world.controller.apply_chunk(0, plan.partitions[0].spec.clone());
+    world.store(&plan.partitions[0]);
     world.settle();
     world.delete("a", Removal::Seen);
     let plan = world.controller.plan(world.now);
-    world.controller.chunk_failed(&plan.chunks[0]);
-    assert_eq!(world.controller.plan(world.now).chunks, plan.chunks);
+    world.controller.chunk_failed(&plan.partitions[0]);
+    assert_eq!(world.controller.plan(world.now).partitions, plan.partitions);
 }
 
 #[test]
@@ -444,7 +445,10 @@ fn tiered_topic_without_a_bucket_is_reported() {
         assert_eq!(conditions.map(|all| all.iter().any(|one| one.reason == "NoObjectStorage")), reported);
         assert_eq!(world.reason("tiered"), "Ready");
     }
-    assert_eq!(world.notes.iter().filter(|note| note.warning && note.reason == "NoObjectStorage").count(), 2);
+    assert_eq!(
+        world.events.iter().filter(|event| event.warning && event.reason == Reason::NoObjectStorage).count(),
+        2
+    );
 }
 
 #[test]
@@ -453,7 +457,8 @@ fn missing_bucket_is_reported_once_whatever_the_stored_message_says() {
     let config = [("remote.storage.enable".to_owned(), "true".into())].into();
     world.create_with("tiered", KafkaTopicSpec { config, ..World::spec(2) }, None);
     world.settle();
-    let warnings = |world: &World| world.notes.iter().filter(|note| note.reason == "NoObjectStorage").count();
+    let warnings =
+        |world: &World| world.events.iter().filter(|event| event.reason == Reason::NoObjectStorage).count();
     assert_eq!(warnings(&world), 1);
 
     world.change("tiered", |topic| {

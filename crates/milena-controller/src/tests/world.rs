@@ -13,9 +13,10 @@ use milena_crds::deleted::DeletedTopic;
 use milena_crds::partition::{Generation, PartitionKey, PartitionState, Report, check_transition};
 use milena_crds::partitions::{MAX_PARTITIONS_PER_OBJECT, RUN};
 use milena_crds::{KafkaPartitionsSpec, KafkaTopic, KafkaTopicSpec, names};
+use milena_reasons::Reason;
 use uuid::Uuid;
 
-use crate::{Broker, ChunkWrite, Cluster, Controller, Liveness, Note, Plan, Removal};
+use crate::{Broker, ChunkWrite, Cluster, Controller, Event, Liveness, Plan, Removal};
 
 /// Maximum number of calls to `Controller::plan` after which the controller must be idle.
 const ROUNDS: usize = 8;
@@ -26,12 +27,12 @@ pub(crate) struct World {
     pub topics: BTreeMap<String, KafkaTopic>,
     pub brokers: BTreeMap<i32, Broker>,
     pub cluster: Option<Cluster>,
-    pub notes: Vec<Note>,
+    pub events: Vec<Event>,
     pub now: Timestamp,
     /// Number of KafkaPartitions writes and of status writes.
     pub writes: (usize, usize),
     /// Number of unclean elections that were written.
-    pub unclean: u64,
+    pub unclean: usize,
     /// The value of the `milena.dev/restored` annotation that the controller has asked to remove from the
     /// KafkaCluster. It asks once all partition states have been recovered after an etcd restore.
     pub restored: Option<String>,
@@ -51,7 +52,7 @@ impl World {
             topics: BTreeMap::new(),
             brokers: BTreeMap::new(),
             cluster: None,
-            notes: Vec::new(),
+            events: Vec::new(),
             now: Timestamp::UNIX_EPOCH + SignedDuration::from_hours(1),
             writes: (0, 0),
             unclean: 0,
@@ -178,13 +179,11 @@ impl World {
         while plan == Plan::default() && (self.report_empty_disks() || self.is_planning()) {
             plan = self.controller.plan(self.now);
         }
-        let idle = plan.chunks.is_empty()
+        let idle = plan.partitions.is_empty()
             && plan.topics.is_empty()
-            && plan.wishes.is_empty()
-            && plan.answers.is_empty();
-        let unclean = self.unclean + plan.unclean_elections;
+            && plan.handled_election_requests.is_empty()
+            && plan.handled_annotations.is_empty();
         self.carry_out(plan);
-        assert_eq!(self.unclean, unclean, "every unclean election is counted");
         let has_reported = self.reports_empty_logs && self.report_empty_logs();
         !self.write_cluster_status() && idle && !has_reported
     }
@@ -243,8 +242,8 @@ impl World {
     /// The write of the object with index `failing` fails with a conflict.
     pub fn step_with_conflict(&mut self, failing: u32) {
         let plan = self.controller.plan(self.now);
-        assert!(plan.chunks.iter().any(|write| write.chunk == failing));
-        for mut write in plan.chunks {
+        assert!(plan.partitions.iter().any(|write| write.chunk == failing));
+        for mut write in plan.partitions {
             self.controller.remove_runs_after_gaps(&mut write, &plan.runs);
             if write.chunk == failing {
                 self.controller.chunk_failed(&write);
@@ -256,14 +255,18 @@ impl World {
     }
 
     fn carry_out(&mut self, plan: Plan) {
-        self.notes.extend(plan.notes);
         self.restored = plan.restored;
-        for write in plan.chunks {
+        let unclean_before = self.unclean;
+        for write in plan.partitions {
             self.writes.0 += 1;
             self.store(&write);
             self.controller.apply_chunk(write.chunk, write.spec);
         }
-        for response in plan.answers {
+        let elections = self.controller.report_stored_elections();
+        let unclean = elections.partitions.get(&Reason::UncleanElection).copied().unwrap_or_default();
+        assert_eq!(self.unclean, unclean_before + unclean, "every unclean election is counted");
+        self.events.extend(elections.events.into_iter().chain(plan.events));
+        for response in plan.handled_annotations {
             self.change(&response.topic, |topic| {
                 let annotations = topic.metadata.annotations.as_mut().unwrap();
                 assert_eq!(annotations.remove(response.annotation), Some(response.value));
@@ -283,7 +286,7 @@ impl World {
             });
             self.controller.status_done(&write.name);
         }
-        for done in plan.wishes {
+        for done in plan.handled_election_requests {
             self.change(&done.name, |topic| {
                 topic.metadata.annotations.as_mut().unwrap().remove(names::ELECT_LEADERS);
             });

@@ -515,7 +515,7 @@ fn changes_for(
     let config = node.config();
     let min_in_sync = match MinInSync::resolve(&config, &Config::new()) {
         MinInSync::Set(count) => count,
-        MinInSync::Usual(count) => count.min(replicas.saturating_sub(1)).max(1),
+        MinInSync::Default(count) => count.min(replicas.saturating_sub(1)).max(1),
     };
     theirs.changes_here(ours, Defaults { brokers: config.values.all(), min_in_sync, replicas })
 }

@@ -276,14 +276,16 @@ impl World {
         operator.controller.confirm_alive(word);
         let mut plan = operator.controller.plan(Timestamp::UNIX_EPOCH);
         let (decided_on, life) = (operator.known, operator.life);
-        plan.answers.iter().for_each(|response| self.clear_request(response));
+        plan.handled_annotations.iter().for_each(|response| self.clear_request(response));
         self.request_log_ends(at);
         self.request_known_states(at);
         if let Some(text) = &plan.restored {
             self.trace(|| format!("operator {at}: all partition states are recovered"));
             self.store.undeclare(text);
         }
-        let Some(mut write) = plan.chunks.pop().or_else(|| self.illegal_write(decided_on)) else { return };
+        let Some(mut write) = plan.partitions.pop().or_else(|| self.illegal_write(decided_on)) else {
+            return;
+        };
         self.break_rule(decided_on, &mut write.spec, &brokers);
         for (partition, text) in write.spec.partitions.values().enumerate() {
             if self.store.version(decided_on).states[partition].to_string() != *text {

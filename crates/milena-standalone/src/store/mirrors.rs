@@ -8,7 +8,7 @@ use std::{
 
 use k8s_openapi::{apimachinery::pkg::apis::meta::v1::Time, jiff::Timestamp};
 use milena_control::{Refusal, mirrors::no_such_mirror};
-use milena_controller::mirrors::{MirrorNote, Mirrors, Now, Reports, WantedMirror, is_status_due};
+use milena_controller::mirrors::{MirrorEvent, Mirrors, Now, Reports, WantedMirror, is_status_due};
 use milena_crds::{
     KafkaMirror, KafkaMirrorSpec, KafkaMirrorStatus,
     mirror::{ClientProperties, MirrorRecords, Serving, plans_of},
@@ -162,7 +162,7 @@ impl Store {
         }
         self.publish_mirrors();
         self.controller.permit_switches(step.switches);
-        step.notes.iter().for_each(log_note);
+        step.events.iter().for_each(log_event);
         for (name, status) in step.statuses {
             self.update_status(&name, status, step.is_hurried);
         }
@@ -222,7 +222,7 @@ fn new_mirror(name: &str, spec: KafkaMirrorSpec) -> KafkaMirror {
     object
 }
 
-fn log_note(MirrorNote { mirror, warning, reason, message }: &MirrorNote) {
+fn log_event(MirrorEvent { mirror, warning, reason, message }: &MirrorEvent) {
     if *warning {
         warn!(mirror, reason, "{message}");
     } else {

@@ -100,7 +100,7 @@ fn etcd_restore_drops_queued_proposals() {
     for restored in [full(3), full(5)] {
         let (mut controller, mut proposals, mut outcomes) = propose(1, &restored);
         controller.apply_cluster(Some(Cluster::from(&cluster)));
-        let held = applied(&proposals, controller.plan(Timestamp::UNIX_EPOCH).chunks.remove(0).spec);
+        let held = applied(&proposals, controller.plan(Timestamp::UNIX_EPOCH).partitions.remove(0).spec);
         assert_eq!(held.partitions, object(0, &restored).partitions);
         proposals.resolve(0, &held);
         assert_eq!(outcomes.try_recv(), Ok((0, false)));

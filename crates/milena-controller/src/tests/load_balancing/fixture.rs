@@ -81,7 +81,7 @@ impl Fixture {
         self.world.restart_controller();
         self.world.controller.request_rebalance(Some("start"));
         self.pass(2);
-        assert!(self.world.controller.rebalance_status().unwrap().completed.is_some());
+        assert!(self.world.controller.summary().rebalance.unwrap().completed.is_some());
     }
 
     pub fn states(&self) -> Vec<PartitionState> {
@@ -160,12 +160,12 @@ impl Fixture {
 
     /// Returns the Events that describe moves.
     pub fn moves(&self) -> Vec<String> {
-        let moves = self.world.notes.iter().filter(|note| MOVE_REASONS.contains(&note.reason));
-        moves.map(|note| format!("{}: {}", note.reason, note.message)).collect()
+        let moves = self.world.events.iter().filter(|event| MOVE_REASONS.contains(&event.reason));
+        moves.map(|event| format!("{}: {}", event.reason, event.message)).collect()
     }
 
     pub fn reason(&self) -> &'static str {
-        self.world.controller.summary().balance.unwrap().reason
+        self.world.controller.summary().balance.unwrap().reason.as_str()
     }
 
     pub fn message(&self) -> String {

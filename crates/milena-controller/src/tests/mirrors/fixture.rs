@@ -10,7 +10,7 @@ use milena_crds::mirror::{
 use milena_crds::partition::{PartitionKey, PartitionState};
 use milena_crds::{KafkaMirror, KafkaMirrorSpec, KafkaMirrorStatus, names};
 
-use crate::mirrors::{MirrorNote, MirrorStep, Mirrors, Now, Reports, WantedMirror};
+use crate::mirrors::{MirrorEvent, MirrorStep, Mirrors, Now, Reports, WantedMirror};
 use crate::tests::World;
 
 pub const NAME: &str = "old";
@@ -20,7 +20,7 @@ pub struct Fixture {
     pub wanted: Vec<WantedMirror>,
     pub records: MirrorRecords,
     pub rounds: Mirrors,
-    pub notes: Vec<MirrorNote>,
+    pub events: Vec<MirrorEvent>,
     pub clock: Duration,
 }
 
@@ -48,7 +48,7 @@ impl Fixture {
             wanted: vec![mirror(NAME, &["orders*"])],
             records: MirrorRecords::new(),
             rounds: Mirrors::default(),
-            notes: Vec::new(),
+            events: Vec::new(),
             clock: Duration::ZERO,
         };
         fixture.step(&Reports::new());
@@ -77,9 +77,9 @@ impl Fixture {
     }
 
     pub fn set_serving(&mut self, serving: Serving, without_source: bool) {
-        let note = (names::CUT_WITHOUT_SOURCE.to_owned(), without_source.to_string());
+        let event = (names::CUT_WITHOUT_SOURCE.to_owned(), without_source.to_string());
         self.object().spec.serving = serving;
-        self.object().metadata.annotations = Some([note].into());
+        self.object().metadata.annotations = Some([event].into());
     }
 
     pub fn plan(&self) -> &MirrorPlan {
@@ -136,7 +136,7 @@ impl Fixture {
         self.world.controller.permit_switches(step.switches.clone());
         self.show_records();
         self.world.settle();
-        self.notes.extend(step.notes.clone());
+        self.events.extend(step.events.clone());
         for mirror in &mut self.wanted {
             let object = Arc::make_mut(&mut mirror.object);
             object.status = step.statuses.get(object.metadata.name.as_deref().unwrap()).cloned();

@@ -89,7 +89,7 @@ impl Run {
             if self.operators[index].read.1 == self.version {
                 self.version += u32::from(step.records != self.fixture.records);
                 (self.fixture.records, self.operators[index].permitted) = (step.records, step.switches);
-                self.fixture.notes.extend(step.notes);
+                self.fixture.events.extend(step.events);
                 self.fixture.show_records();
             }
             self.read(index);
@@ -197,7 +197,7 @@ fn cutover_and_failback_lose_no_records() {
         let desired =
             if run.fixture.object().spec.serving == Serving::Here { Phase::Here } else { Phase::Following };
         assert_eq!(run.fixture.plan().phase, desired, "seed {seed}");
-        run.fixture.notes.iter().for_each(|note| *done.entry(note.reason.clone()).or_default() += 1);
+        run.fixture.events.iter().for_each(|event| *done.entry(event.reason.clone()).or_default() += 1);
     }
     for reason in ["CutDone", "CutGivenUp", "ReturnDone", "ReturnGivenUp"] {
         assert!(done.contains_key(reason), "no run produced {reason}: {done:?}");

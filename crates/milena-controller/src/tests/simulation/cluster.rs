@@ -59,7 +59,7 @@ impl Simulation {
 
     /// Returns the number of moves that load balancing has made.
     pub fn balancing_moves(&self) -> usize {
-        self.world.notes.iter().filter(|note| MOVE_REASONS.contains(&note.reason)).count()
+        self.world.events.iter().filter(|event| MOVE_REASONS.contains(&event.reason)).count()
     }
 
     /// Asserts that the brokers' numbers of replicas and of preferred leaders each differ by at most 1.

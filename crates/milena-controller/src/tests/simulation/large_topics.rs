@@ -7,7 +7,7 @@ fn fail_over_meanwhile(sim: &mut Simulation, broker: i32) {
     let world = &mut sim.world;
     let replicas = |world: &crate::tests::World| crate::tests::moves::replicas(world, "large");
     let before = replicas(world);
-    assert!(world.controller.plan(world.now).chunks.is_empty() && world.controller.leads_any(broker));
+    assert!(world.controller.plan(world.now).partitions.is_empty() && world.controller.leads_any(broker));
     world.kill(broker);
     world.step();
     assert!(!world.controller.leads_any(broker) && world.is_planning());

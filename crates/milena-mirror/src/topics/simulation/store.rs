@@ -189,7 +189,7 @@ impl Store {
         let wanted: Vec<WantedMirror> = self.mirrors.values().map(wanted).collect();
         let now = Now { monotonic: self.clock, wall: Timestamp::UNIX_EPOCH };
         let step = self.rounds.step(&self.controller, &wanted, &self.records, &[(0, reports)].into(), now);
-        ledger.events.extend(step.notes.into_iter().map(|note| note.reason));
+        ledger.events.extend(step.events.into_iter().map(|event| event.reason));
         self.records = step.records;
         self.switches.extend((!step.switches.is_empty()).then_some(step.switches));
         self.show_records();
@@ -215,11 +215,11 @@ impl Store {
 
     fn settle(&mut self) {
         loop {
-            let Plan { chunks, topics, .. } = self.controller.plan(Timestamp::UNIX_EPOCH);
-            if chunks.is_empty() && topics.is_empty() {
+            let Plan { partitions, topics, .. } = self.controller.plan(Timestamp::UNIX_EPOCH);
+            if partitions.is_empty() && topics.is_empty() {
                 return;
             }
-            for write in chunks {
+            for write in partitions {
                 self.assembler
                     .apply_partitions(&KafkaPartitions::new(&write.chunk.to_string(), write.spec.clone()));
                 self.controller.apply_chunk(write.chunk, write.spec);

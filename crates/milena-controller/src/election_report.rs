@@ -9,7 +9,7 @@ use uuid::Uuid;
 
 use crate::controller::Controller;
 use crate::election::ElectionReason;
-use crate::plan::{Note, Plan};
+use crate::plan::Event;
 
 /// Maximum number of partitions listed in an Event. The rest are only counted.
 const MAX_LISTED: usize = 10;
@@ -39,12 +39,12 @@ impl ElectionTally {
     }
 
     /// Returns the Kubernetes Events about partitions that were put on hold.
-    pub(crate) fn hold_notes(&self) -> Vec<Note> {
+    pub(crate) fn hold_events(&self) -> Vec<Event> {
         let held = |reason: Reason, count: usize, why: &str| {
             let message = format!(
                 "{why}: {count} partitions have no leader until every replica has reported its last known state"
             );
-            (count > 0).then_some(Note { topic: None, warning: true, reason: reason.as_str(), message })
+            (count > 0).then_some(Event { topic: None, warning: true, reason, message })
         };
         let declared = held(Reason::RestoreDeclared, self.declared, "etcd was restored from a backup");
         let older = "brokers know newer partition states than the API server, possibly because etcd was restored from a backup";
@@ -53,29 +53,29 @@ impl ElectionTally {
     }
 }
 
+/// The elections that were stored since the previous report.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ElectionReport {
+    /// Events to publish.
+    pub events: Vec<Event>,
+    /// Number of partitions by reason, such as `LeadersElected`, `UncleanElection` or `PartitionsOffline`.
+    pub partitions: BTreeMap<Reason, usize>,
+}
+
 impl Controller {
-    /// Returns a plan with only the Events and counts of the elections that were stored since the last call. The
-    /// stored state decides, because a write can take effect although it has timed out.
-    pub fn report_stored_elections(&mut self) -> Plan {
-        let (mut stored, mut plan) = (Elections::new(), Plan::default());
+    /// Reports the elections that were stored since the last call. The stored state decides, because a write can
+    /// take effect although it has timed out.
+    pub fn report_stored_elections(&mut self) -> ElectionReport {
+        let mut counts = ElectionCounts::default();
         for (key, (next, why)) in std::mem::take(&mut self.planner.unreported) {
             let Some((_, state)) = self.inputs.chunks.find(key) else { continue };
             if state.partition_epoch < next.partition_epoch {
                 self.planner.unreported.insert(key, (next, why));
             } else if (state.leader, state.leader_epoch) == (next.leader, next.leader_epoch) {
-                stored.insert(key, (next, why));
+                counts.count(key, &next, why);
             }
         }
-        self.report_elections(stored, &mut plan);
-        plan
-    }
-
-    /// Adds the Events and counts of `elections` to a plan.
-    pub(crate) fn report_elections(&self, elections: Elections, plan: &mut Plan) {
-        let mut counts = ElectionCounts::default();
-        elections.into_iter().for_each(|(key, (next, why))| counts.count(key, &next, why));
-        (plan.elections, plan.unclean_elections) = (counts.elections(), counts.unclean());
-        plan.notes.splice(..0, counts.notes(self));
+        ElectionReport { events: counts.events(self), partitions: counts.into_totals() }
     }
 }
 
@@ -106,24 +106,17 @@ impl ElectionCounts {
         *self.counts.entry(reason).or_default() += 1;
     }
 
-    /// Returns the number of unclean elections.
-    fn unclean(&self) -> u64 {
-        let unclean = self.losses.iter().filter(|((_, reason), _)| *reason == Reason::UncleanElection);
-        unclean.map(|(_, partitions)| u64::try_from(partitions.len()).unwrap_or(u64::MAX)).sum()
-    }
-
-    /// Returns the number of leader changes, by reason.
-    fn elections(&self) -> BTreeMap<&'static str, usize> {
-        let mut elections = self.counts.clone();
+    /// Returns the number of partitions by reason.
+    fn into_totals(mut self) -> BTreeMap<Reason, usize> {
         for ((_, reason), partitions) in &self.losses {
-            *elections.entry(*reason).or_default() += partitions.len();
+            *self.counts.entry(*reason).or_default() += partitions.len();
         }
-        elections.into_iter().map(|(reason, count)| (reason.as_str(), count)).collect()
+        self.counts
     }
 
     /// Returns the Kubernetes Events that report the elections. Partitions with the same outcome share one
     /// Event.
-    fn notes(&self, controller: &Controller) -> Vec<Note> {
+    fn events(&self, controller: &Controller) -> Vec<Event> {
         let count = |(reason, count): (&Reason, &usize)| {
             let (warning, message) = match *reason {
                 Reason::PartitionsOffline => {
@@ -143,7 +136,7 @@ impl ElectionCounts {
                 }
                 _ => (false, format!("{count} partitions have a new leader")),
             };
-            Note { topic: None, warning, reason: reason.as_str(), message }
+            Event { topic: None, warning, reason: *reason, message }
         };
         let loss = |((topic, reason), partitions): (&(Uuid, Reason), &Vec<(i32, i32)>)| {
             let how = match *reason {
@@ -161,10 +154,10 @@ impl ElectionCounts {
                 }
             };
             let owner = controller.inputs.ids.get(topic).and_then(BTreeSet::first).cloned();
-            Note {
+            Event {
                 topic: owner,
                 warning: true,
-                reason: reason.as_str(),
+                reason: *reason,
                 message: format!("{}: {how}", named(partitions)),
             }
         };

@@ -183,19 +183,19 @@ impl Registration {
     }
 
     /// Tells the operator, through the Lease, which partitions this broker cannot lead.
-    pub fn cannot_serve(&self, offline: Offline) {
+    pub fn report_offline(&self, offline: Offline) {
         update(&self.desired, |it| it.report.offline = offline);
     }
 
     /// Tells the operator to delete a topic permanently instead of soft-deleting it. `uid` identifies the
     /// deleted KafkaTopic.
-    pub fn delete_for_good(&self, topic: Uuid, uid: Uuid) {
+    pub fn request_permanent_deletion(&self, topic: Uuid, uid: Uuid) {
         update(&self.desired, |it| _ = it.report.deleted_for_good.0.insert(topic, uid));
     }
 
     /// Sets the number of bytes that newly added replicas still have to copy. It is reported with the next
     /// renewal.
-    pub fn lacks(&self, bytes: u64) {
+    pub fn report_bytes_to_send(&self, bytes: u64) {
         self.to_send.store(bytes, Ordering::Relaxed);
     }
 

@@ -435,7 +435,7 @@ impl ClusterAdmin for Kubernetes {
             // deletion. A topic that is deleted through Kubernetes must stay restorable instead. So ask only
             // if this request has itself deleted the KafkaTopic, and name that object's UID.
             if let Some(uid) = self.topics.delete(id).await? {
-                self.registration.delete_for_good(id, uid);
+                self.registration.request_permanent_deletion(id, uid);
             }
             Ok(())
         }
@@ -590,9 +590,9 @@ impl BrokerReporter for Kubernetes {
         let encode = |Problem { reason, message }| bucket_report::problem(reason, &message);
         match report {
             BrokerReport::OfflinePartitions(partitions) => {
-                self.registration.cannot_serve(Offline::named(partitions))
+                self.registration.report_offline(Offline::named(partitions))
             }
-            BrokerReport::BytesToSend(bytes) => self.registration.lacks(bytes),
+            BrokerReport::BytesToSend(bytes) => self.registration.report_bytes_to_send(bytes),
             BrokerReport::ObjectStorage(problem) => self
                 .registration
                 .report_object_storage(problem.map_or_else(bucket_report::ready, encode), false),
@@ -602,7 +602,9 @@ impl BrokerReporter for Kubernetes {
             BrokerReport::Damage(problem) => self.registration.report_damage(problem.map(encode)),
             BrokerReport::OwnerTokens(tokens) => self.registration.share_owner_tokens(tokens),
             BrokerReport::UncheckedTimestamps => self.registration.report_unchecked_timestamps(),
-            BrokerReport::PurgeTopic { topic, uid } => self.registration.delete_for_good(topic, uid),
+            BrokerReport::PurgeTopic { topic, uid } => {
+                self.registration.request_permanent_deletion(topic, uid)
+            }
         }
     }
 }

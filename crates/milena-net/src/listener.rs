@@ -117,11 +117,6 @@ impl Listener {
         })
     }
 
-    /// Returns whether an error message comes from [`Listener::bind`]. Prefer [`Listener::try_bind`].
-    pub fn is_bind_error(message: &str) -> bool {
-        message.starts_with(BIND_FAILED)
-    }
-
     /// Returns the bound address, including the assigned port if port 0 was requested.
     pub fn address(&self) -> SocketAddr {
         self.address
@@ -188,7 +183,6 @@ mod tests {
             format!("cannot listen on {address}: address already in use (choose another port with --listen)");
         assert_eq!(Listener::try_bind(address, "--listen").await.unwrap_err().to_string(), message);
         assert_eq!(Listener::bind(address, "--listen").await.unwrap_err(), message);
-        assert!(Listener::is_bind_error(&message));
     }
 
     #[tokio::test]

@@ -15,7 +15,7 @@ pub(crate) struct MinInSync {
     /// The value in the cluster config, for topics that do not set one.
     set: Option<usize>,
     /// The `min.insync.replicas` that applies if neither the topic nor the cluster config sets it.
-    defaults: usize,
+    cluster_default: usize,
     /// The `min.insync.replicas` of each topic that sets it, by topic id.
     own: HashMap<Uuid, usize>,
 }
@@ -30,8 +30,11 @@ fn value(topic: &Config, cluster: &Config) -> usize {
 impl Inputs {
     /// Returns the effective `min.insync.replicas` of a partition.
     pub(crate) fn min_in_sync(&self, key: PartitionKey, state: &PartitionState) -> usize {
-        let MinInSync { set, defaults, own } = &self.min_in_sync;
-        own.get(&key.topic_id).copied().or(*set).unwrap_or_else(|| state.default_min_in_sync(*defaults))
+        let MinInSync { set, cluster_default, own } = &self.min_in_sync;
+        own.get(&key.topic_id)
+            .copied()
+            .or(*set)
+            .unwrap_or_else(|| state.default_min_in_sync(*cluster_default))
     }
 
     /// Updates the cluster-wide `min.insync.replicas` after the KafkaCluster has changed.
@@ -39,7 +42,7 @@ impl Inputs {
         let Some(cluster) = &self.cluster else { return };
         let set = cluster.config.contains_key(NAME);
         self.min_in_sync.set = set.then(|| value(&Config::new(), &cluster.config));
-        self.min_in_sync.defaults = value(&Config::new(), &cluster.defaults);
+        self.min_in_sync.cluster_default = value(&Config::new(), &cluster.defaults);
     }
 
     /// Updates a topic's `min.insync.replicas` after its KafkaTopic was created, changed or deleted.

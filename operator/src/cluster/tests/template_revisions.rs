@@ -6,7 +6,7 @@ use super::*;
 use crate::args::PullPolicy;
 use crate::cluster::diff::contains;
 use crate::cluster::rollout_record::Record;
-use crate::cluster::template_revisions::choose;
+use crate::cluster::template_revisions::{LOCAL_IMAGE_REVISION, choose};
 
 const RELEASES: [(&str, &str); 5] = [
     ("0.1.0-a8ec6f4", include_str!("../../../tests/releases/0.1.0-a8ec6f4.json")),
@@ -120,6 +120,45 @@ fn new_template_matches_latest_release() {
         contains(last.template(), &new.data["spec"]["template"]),
         "add this release: see docs/internals/releasing.md"
     );
+}
+
+/// Covers the parts of the template that the specs in `operator/tests/releases` do not enable. A new hash
+/// would restart every such broker, so if this test fails, add a revision instead of changing the hash.
+#[test]
+fn template_hashes_of_optional_features_are_unchanged() {
+    let secured = json!({
+        "brokers": 3,
+        "image": "example.com/broker:1",
+        "storage": { "size": "1Gi", "volumes": 2 },
+        "config": { "offsets.topic.num.partitions": 5, "log.retention.ms": 1000 },
+        "listeners": [
+            { "name": "tls", "port": 9093, "tls": true, "authentication": { "type": "scram-sha-512" } },
+            { "name": "external", "port": 9094, "type": "nodeport", "tls": true, "authentication": { "type": "tls" } },
+        ],
+        "authorization": { "superUsers": ["admin"] },
+        "schemaRegistry": {},
+        "restApi": {},
+        "serviceAccountAnnotations": { "role": "mirror" },
+        "resources": { "limits": { "memory": "1Gi" } },
+        "pod": { "labels": { "team": "a" }, "env": [{ "name": "A", "value": "b" }] },
+        "pools": [{ "name": "large", "firstId": 100, "brokers": 2, "storage": { "size": "1Ti" } }],
+        "objectStorage": { "url": "s3://bucket/demo", "credentialsSecret": "keys", "region": "eu" },
+        "restoreFrom": { "url": "s3://bucket/old", "moment": "2026-01-01T00:00:00Z", "topics": ["orders"] },
+    });
+    let copy = json!({
+        "image": "example.com/broker:1",
+        "storage": { "size": "1Gi" },
+        "zookeeper": {},
+        "objectStorage": { "url": "s3://bucket/demo", "endpoint": "https://s3.example" },
+        "copyOf": { "url": "s3://bucket/old", "excludeTopics": ["logs"] },
+    });
+    let mut hashes = Vec::new();
+    for mut cluster in [secured, copy].map(resolved) {
+        cluster.pools.wanted.iter_mut().for_each(|pool| pool.basis.revision = LOCAL_IMAGE_REVISION);
+        choose(&mut cluster, &Record::default(), &StatefulSets::default()).unwrap();
+        hashes.extend(cluster.record.templates.values().map(|template| json!(template)["hash"].clone()));
+    }
+    assert_eq!(hashes, ["94e01f591aeea263", "21798810a23a3cdb", "e875fb3ab44ca42c"]);
 }
 
 #[test]

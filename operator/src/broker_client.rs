@@ -24,8 +24,8 @@ use tokio::io::AsyncWriteExt as _;
 use tokio::time::{sleep, timeout};
 
 use crate::brokers::Process;
+use crate::failure_detector::{ProbeOutcome, probe};
 use crate::identity::Identity;
-use crate::liveness::{ProbeOutcome, probe};
 use crate::state::{Handle, State};
 
 /// Minimum delay between two batches of requests to the same broker.

@@ -23,7 +23,7 @@ use k8s_openapi::api::coordination::v1::Lease;
 use kube::ResourceExt as _;
 use milena_cluster_protocol::introduction::members::Members;
 use milena_controller::broker::Broker;
-use milena_controller::lease::{Instant, LeaseSnapshot, Leases};
+use milena_controller::lease::{Instant, LeaseSnapshot, LeaseTracker};
 use milena_crds::names;
 
 use crate::watch::version_of;
@@ -45,7 +45,7 @@ const MIN_LEASE_DURATION: Duration = Duration::from_secs(3);
 #[derive(Debug, Default)]
 pub struct Brokers {
     /// Decides which brokers are alive, from their Leases and from confirmed process exits.
-    leases: Leases,
+    leases: LeaseTracker,
     records: BTreeMap<i32, BrokerState>,
     /// Zone of each node. None if the node has no zone or the operator may not read it.
     zones: BTreeMap<String, Option<String>>,
@@ -104,7 +104,7 @@ impl Brokers {
             .is_some_and(|before| was_current || before.renew_time != parsed.renew_time);
         if !is_held {
             // A broker clears its Lease's holder at the end of a clean shutdown, so this process has exited.
-            self.leases.gone(id, epoch);
+            self.leases.record_exit(id, epoch);
         }
         let published = parsed.published.clone();
         let known = self.records.entry(id).or_default().parsed.replace(parsed);
@@ -123,7 +123,7 @@ impl Brokers {
     /// Handles a deleted or missing Lease. Returns whether the Lease was cached.
     pub fn remove_lease(&mut self, cluster: &str, name: &str) -> bool {
         let Some(id) = names::broker_of_lease(cluster, name) else { return false };
-        self.leases.removed(id);
+        self.leases.remove(id);
         self.records.get_mut(&id).and_then(|record| record.parsed.take()).is_some()
     }
 

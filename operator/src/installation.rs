@@ -17,7 +17,7 @@ use crate::args::Args;
 use crate::error::Error;
 use crate::metrics::Metrics;
 
-/// Delay after a failed attempt to take over the CRDs from another Helm release.
+/// Delay after a failed attempt to adopt the CRDs of another Helm release.
 const ADOPTION_RETRY_DELAY: Duration = Duration::from_secs(10);
 /// How long the `helm test` check waits for an operator replica to renew the leader election Lease.
 const RENEWAL_TIMEOUT: Duration = Duration::from_secs(90);

@@ -145,7 +145,7 @@ pub async fn adopt(
     let cluster = if is_adopted { Some(confirm_cluster_exists(context, owner).await?) } else { None };
     let is_applied = present.annotations.as_ref().is_some_and(|all| all.contains_key(names::APPLIED));
     let managers = present.managed_fields.as_deref().filter(|_| is_adopted && is_applied);
-    let managed_fields = managers.and_then(managed_fields::take_over);
+    let managed_fields = managers.and_then(managed_fields::adopt);
     let got =
         write(context, &api, &present, ObjectMeta { managed_fields, ..metadata_with_owners(owners) }).await?;
     if let Some(cluster) = cluster {

@@ -31,7 +31,7 @@ use crate::broker_client::BrokerClient;
 use crate::clock::{Clock, checked_now};
 use crate::context::Context;
 use crate::error::Error;
-use crate::liveness::{Confirmations, ExitedProcess, Liveness};
+use crate::failure_detector::{Confirmations, ExitedProcess, FailureDetector};
 use crate::reconciler;
 use crate::state::{Handle, Versions, summarize};
 
@@ -67,7 +67,7 @@ pub async fn run(handle: Arc<Handle>, context: Context, clock: Clock) {
     others.spawn(write_events);
     let broker_client = BrokerClient::new(context.identity.clone());
     let mut task = Task {
-        liveness: Liveness::new(Arc::clone(&handle), context.clone(), clock, report_exit),
+        detector: FailureDetector::new(Arc::clone(&handle), context.clone(), clock, report_exit),
         exits,
         handle,
         context,
@@ -88,11 +88,11 @@ pub async fn run(handle: Arc<Handle>, context: Context, clock: Clock) {
             task.context.metrics.set_partition_counts(namespace, name, None);
             return;
         }
-        task.liveness.publish_operator_key();
-        task.liveness.update_members();
-        task.liveness.write_zones();
-        task.liveness.connect();
-        if !task.liveness.confirm_expired_leases().await {
+        task.detector.publish_operator_key();
+        task.detector.update_members();
+        task.detector.write_zones();
+        task.detector.connect();
+        if !task.detector.confirm_expired_leases().await {
             sleep(PARTITIONS_WRITE_RETRY_DELAY).await;
             continue;
         }
@@ -110,7 +110,7 @@ struct Task {
     handle: Arc<Handle>,
     context: Context,
     clock: Clock,
-    liveness: Liveness,
+    detector: FailureDetector,
     exits: mpsc::Receiver<ExitedProcess>,
     broker_client: BrokerClient,
     statuses: Arc<Statuses>,
@@ -137,7 +137,7 @@ impl Task {
         let (namespace, name) = &self.handle.name;
         self.context.metrics.set_partition_counts(namespace, name, None);
         self.handle.state().planned = false;
-        self.liveness.disconnect();
+        self.detector.disconnect();
     }
 
     /// Asks the partition controller which writes to make, sends them to the API server, and passes the
@@ -145,14 +145,14 @@ impl Task {
     async fn reconcile(&mut self) -> bool {
         let begun = std::time::Instant::now();
         let apply_exits = || exits::apply_queued(&self.handle, &mut self.exits, self.clock.now());
-        let confirmations = self.liveness.confirm_live_brokers(&self.last_brokers, apply_exits).await;
+        let confirmations = self.detector.confirm_live_brokers(&self.last_brokers, apply_exits).await;
         let Some((plan, PlanBasis { cluster, versions })) = self.plan(confirmations) else { return true };
         let is_idle = plan.partitions.is_empty();
         self.publish_events(cluster.as_deref(), &plan.events);
         self.statuses.put(plan.topics);
         let Some(cluster) = cluster else { return true };
         let (context, handle) = (&self.context, &self.handle);
-        self.liveness.mark_dead_brokers();
+        self.detector.mark_dead_brokers();
         let results =
             write::write_all(context, handle, &cluster, plan.partitions, versions, &plan.runs).await;
         let is_refused = write::is_refused(&results);

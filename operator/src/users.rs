@@ -174,7 +174,7 @@ async fn reconcile_all(
     // No failed step stops a later one, and access is revoked first.
     let mut result = revoke_passwords(context, cluster, observed, saved).await;
     saved.credentials_problem = result.as_ref().err().and_then(UserProblem::of_error);
-    result = result.and(restored::take_over(context, cluster, &users, observed.has_origin).await);
+    result = result.and(restored::adopt(context, cluster, &users, observed.has_origin).await);
     if !users.iter().any(|user| decide::has_certificate(user)) {
         saved.signer = None;
     } else if saved.signer.as_ref().is_none_or(|signer| signer.is_outdated(cluster, &observed.secrets)) {

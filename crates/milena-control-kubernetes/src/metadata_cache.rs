@@ -45,7 +45,7 @@ pub struct MetadataCache {
     /// The cached image, with the newest state ever seen of each partition.
     image: ClusterImage,
     /// Topics that disappeared from the cluster metadata although no deletion was recorded. A new KafkaTopic
-    /// can take over such a topic's ID and records (safety rule 12). A topic is kept here only if it has
+    /// can adopt such a topic's ID and records (safety rule 12). A topic is kept here only if it has
     /// replicas on this broker, or belonged to an earlier KafkaCluster of the same name.
     missing: HashMap<Uuid, Missing>,
     history: History,

@@ -105,7 +105,7 @@ impl History {
         }
     }
 
-    /// Takes over another broker's overrides. A broker with a new disk, or one that was down, does not know the
+    /// Copies another broker's overrides. A broker with a new disk, or one that was down, does not know the
     /// previous configs, and followers would delete whatever it deletes as a leader.
     fn adopt(&mut self, report: &RollbackReport) {
         if report.number <= self.restore.accepted {

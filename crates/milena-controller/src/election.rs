@@ -57,7 +57,7 @@ impl Election<'_> {
     }
 
     /// Decides the election for a partition whose leader is healthy. Nothing changes unless the leader has
-    /// restarted, or is handing over leadership and another replica can take over.
+    /// restarted, or is handing over leadership and another replica can lead.
     fn keep(&self, leader: i32, broker: &Broker) -> Option<(PartitionState, ElectionReason)> {
         if broker.draining
             && let Some(other) = self.find(&self.state.isr, |other| !other.draining)

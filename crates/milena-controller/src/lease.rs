@@ -1,5 +1,5 @@
-//! Determines broker liveness from Leases (safety rule 9), using the caller's monotonic clock. The timestamps
-//! in a Lease are not interpreted; only changes to the Lease count.
+//! Measures the expiry of the brokers' Leases for the operator (safety rule 9), on the caller's monotonic clock.
+//! The timestamps in a Lease are not interpreted; only changes to the Lease count.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,7 +11,7 @@ pub type Instant = Duration;
 
 /// Tracks the Leases of one cluster's brokers.
 #[derive(Clone, Debug, Default)]
-pub struct Leases {
+pub struct LeaseTracker {
     seen: BTreeMap<i32, LeaseState>,
 }
 
@@ -73,11 +73,11 @@ pub enum Verdict {
     Brokers(BTreeMap<i32, Liveness>),
     /// Most Leases expired at once, so an API server problem is more likely than broker failures. Holds the
     /// ids of the brokers whose Leases expired. Before any election, the caller must probe those brokers and
-    /// report the results with [`Leases::gone`] or [`Leases::answered`].
+    /// report the results with [`LeaseTracker::record_exit`] or [`LeaseTracker::record_probe_response`].
     Suspicious(Vec<i32>),
 }
 
-impl Leases {
+impl LeaseTracker {
     /// Records a broker's Lease as seen at `now`. `live` is true if it came from a watch event, and false if
     /// it came from a list request. A watch event proves that the Lease is being renewed, whereas a listed
     /// Lease may be arbitrarily old.
@@ -109,7 +109,7 @@ impl Leases {
     }
 
     /// Records that a Lease was deleted, which means that its broker is dead.
-    pub fn removed(&mut self, broker: i32) {
+    pub fn remove(&mut self, broker: i32) {
         self.seen.remove(&broker);
     }
 
@@ -126,14 +126,14 @@ impl Leases {
     ///
     /// The broker stays dead until its Lease changes twice, because one renewal may already have been in
     /// flight.
-    pub fn gone(&mut self, broker: i32, epoch: i64) {
+    pub fn record_exit(&mut self, broker: i32, epoch: i64) {
         if let Some(seen) = self.seen.get_mut(&broker).filter(|seen| seen.epoch == epoch) {
             seen.gone = Some(0);
         }
     }
 
     /// Records that a broker responded to a probe, so it is running even though it cannot renew its Lease.
-    pub fn answered(&mut self, broker: i32, now: Instant) {
+    pub fn record_probe_response(&mut self, broker: i32, now: Instant) {
         if let Some(seen) = self.seen.get_mut(&broker) {
             (seen.since, seen.probed_at) = (now, None);
             seen.changed = true;
@@ -141,8 +141,8 @@ impl Leases {
     }
 
     /// Returns the brokers whose Lease renewal is overdue, and records `now` as the time of their probe. The
-    /// caller must then probe each of these brokers directly, and call [`Leases::runs`] if it responds.
-    pub fn begin_asking(&mut self, now: Instant) -> Vec<i32> {
+    /// caller must then probe each of these brokers directly, and call [`LeaseTracker::record_running`] if it responds.
+    pub fn begin_probes(&mut self, now: Instant) -> Vec<i32> {
         let begin_probe = |(id, seen): (&i32, &mut LeaseState)| {
             let is_overdue = seen.counts(now) && now.saturating_sub(seen.since) >= OVERDUE;
             is_overdue.then(|| {
@@ -163,7 +163,7 @@ impl Leases {
     /// Returns whether the broker's Lease has expired although the broker has not been probed yet, or has not
     /// had `PROBE_TIMEOUT` to respond.
     #[must_use]
-    pub fn has_expired_unasked(&self, broker: i32, now: Instant) -> bool {
+    pub fn has_expired_unprobed(&self, broker: i32, now: Instant) -> bool {
         self.seen.get(&broker).is_some_and(|seen| {
             let was_probed = seen.probed_at.is_some_and(|at| now.saturating_sub(at) >= PROBE_TIMEOUT);
             seen.gone.is_none() && seen.expired(now) && !was_probed
@@ -176,7 +176,7 @@ impl Leases {
     /// is one exception: the response is ignored if the broker has not renewed its Lease for a long time
     /// while most other brokers renew on time. Such a broker is cut off from the API server and would miss
     /// leader changes.
-    pub fn runs(&mut self, broker: i32, epoch: i64, now: Instant) {
+    pub fn record_running(&mut self, broker: i32, epoch: i64, now: Instant) {
         let others = || self.seen.iter().filter(|(id, seen)| **id != broker && seen.counts(now));
         let are_most = |are: &dyn Fn(&LeaseState) -> bool| {
             others().filter(|(_, seen)| are(seen)).count() * 2 > others().count()
@@ -209,7 +209,7 @@ impl Leases {
 
     /// Evaluates the liveness of all brokers.
     #[must_use]
-    pub fn judge(&self, now: Instant) -> Verdict {
+    pub fn evaluate(&self, now: Instant) -> Verdict {
         let candidates = self.seen.values().filter(|seen| seen.gone.is_none()).count();
         let expired =
             |(id, seen): (&i32, &LeaseState)| (seen.gone.is_none() && seen.expired(now)).then_some(*id);
@@ -222,7 +222,7 @@ impl Leases {
         Verdict::Brokers(self.seen.iter().map(|(id, seen)| (*id, seen.liveness(now))).collect())
     }
 
-    /// Returns when the next Lease expires unless it is renewed, which is when to call [`Leases::judge`]
+    /// Returns when the next Lease expires unless it is renewed, which is when to call [`LeaseTracker::evaluate`]
     /// again.
     #[must_use]
     pub fn next_expiry(&self, now: Instant) -> Option<Instant> {

@@ -1,4 +1,5 @@
-//! Decides which brokers are alive, from their Leases, probes, connections and process exits.
+//! Combines each broker's Lease, probes, connection and pod into its [`Liveness`]. This is the only verdict that
+//! elections use.
 
 use std::collections::BTreeMap;
 
@@ -26,18 +27,18 @@ impl Brokers {
         if let Some(record) = self.records.get_mut(&broker) {
             record.renewed = None;
         }
-        self.leases.gone(broker, epoch);
+        self.leases.record_exit(broker, epoch);
         before != self.liveness(broker, now)
     }
 
     /// Records that the broker responded to a probe.
     pub fn apply_probe_response(&mut self, broker: i32, now: Instant) {
-        self.leases.answered(broker, now);
+        self.leases.record_probe_response(broker, now);
     }
 
     /// Returns the processes whose Lease renewal is overdue, and marks them as being probed.
-    pub fn begin_asking(&mut self, now: Instant) -> BTreeMap<i32, Process> {
-        let overdue = self.leases.begin_asking(now);
+    pub fn begin_probes(&mut self, now: Instant) -> BTreeMap<i32, Process> {
+        let overdue = self.leases.begin_probes(now);
         if overdue.is_empty() {
             return BTreeMap::new();
         }
@@ -51,15 +52,15 @@ impl Brokers {
 
     /// Returns whether the broker's Lease has expired without the broker having had a full probe timeout to
     /// respond. It should then be probed before it is declared dead.
-    pub fn has_expired_unasked(&self, broker: i32, now: Instant) -> bool {
-        self.leases.has_expired_unasked(broker, now)
+    pub fn has_expired_unprobed(&self, broker: i32, now: Instant) -> bool {
+        self.leases.has_expired_unprobed(broker, now)
     }
 
     /// Records that the process with this epoch confirmed that it is running. Returns whether its liveness
     /// changed.
     pub fn apply_running(&mut self, broker: i32, epoch: i64, now: Instant) -> bool {
         let before = self.liveness(broker, now);
-        self.leases.runs(broker, epoch, now);
+        self.leases.record_running(broker, epoch, now);
         before != self.liveness(broker, now)
     }
 
@@ -72,7 +73,7 @@ impl Brokers {
     /// the same time, the likely cause is an API server problem and not dead brokers, so liveness is reported
     /// as unknown.
     pub fn evaluate(&self, now: Instant) -> broker::Brokers {
-        let verdict = self.leases.judge(now);
+        let verdict = self.leases.evaluate(now);
         let liveness = |id: &i32| match &verdict {
             Verdict::Brokers(all) => all.get(id).copied().unwrap_or(Liveness::Dead),
             Verdict::Suspicious(_) => Liveness::Unknown,
@@ -121,7 +122,7 @@ impl Brokers {
     }
 
     pub(super) fn liveness(&self, broker: i32, now: Instant) -> Option<Liveness> {
-        match self.leases.judge(now) {
+        match self.leases.evaluate(now) {
             Verdict::Brokers(all) => all.get(&broker).copied(),
             Verdict::Suspicious(_) => None,
         }
@@ -136,7 +137,7 @@ impl Brokers {
     /// Returns the brokers that seem dead, because their Leases have expired or their processes have exited.
     /// The caller must confirm that they are dead before it elects other leaders.
     pub fn expired(&self, now: Instant) -> BTreeMap<i32, Process> {
-        let expired: Vec<i32> = match self.leases.judge(now) {
+        let expired: Vec<i32> = match self.leases.evaluate(now) {
             Verdict::Suspicious(brokers) => brokers,
             Verdict::Brokers(all) => {
                 let dead = all.into_iter().filter(|(_, liveness)| *liveness == Liveness::Dead);
@@ -148,13 +149,13 @@ impl Brokers {
 
     /// Returns whether enough Leases expired together to make an API server problem the more likely cause.
     pub fn is_suspicious(&self, now: Instant) -> bool {
-        matches!(self.leases.judge(now), Verdict::Suspicious(_))
+        matches!(self.leases.evaluate(now), Verdict::Suspicious(_))
     }
 
     /// Returns the dead brokers whose Leases still need the `believed-dead` annotation, which tells partition
     /// leaders to remove a broker from their ISRs.
     pub fn unmarked(&self, now: Instant) -> Vec<UnmarkedDeadBroker> {
-        let Verdict::Brokers(verdicts) = self.leases.judge(now) else { return Vec::new() };
+        let Verdict::Brokers(verdicts) = self.leases.evaluate(now) else { return Vec::new() };
         let unmarked = |(id, parsed): (i32, &ParsedLease)| {
             let PublishedState { epoch, is_held, is_marked, .. } = parsed.published;
             let is_dead = verdicts.get(&id) == Some(&Liveness::Dead);

@@ -204,18 +204,18 @@ fn claim(
     Ok(Some(inputs.create(original, &spec, record, annotations)))
 }
 
-/// Whether an application's KafkaTopic takes over the data of an existing Kafka topic when its copy in the
+/// Whether an application's KafkaTopic adopts the data of an existing Kafka topic when its copy in the
 /// cluster's namespace is created, and if so, that topic's id.
 enum ExistingData {
     None,
     Of(Uuid),
-    /// It is not known yet whether there is data to take over. The Kafka topic that the KafkaTopic refers to
+    /// It is not known yet whether there is data to adopt. The Kafka topic that the KafkaTopic refers to
     /// was deleted, but the controller has not recorded the deletion yet.
     Undecided,
 }
 
-/// Returns the id of the existing Kafka topic whose data an application's KafkaTopic takes over, if any. A
-/// KafkaTopic may only take over a topic of its own namespace. Its topic id annotation does not prove that,
+/// Returns the id of the existing Kafka topic whose data an application's KafkaTopic adopts, if any. A
+/// KafkaTopic may only adopt a topic of its own namespace. Its topic id annotation does not prove that,
 /// because anyone who can write the KafkaTopic could put the id of another namespace's topic there.
 fn existing_data(
     inputs: &PlanInputs<'_>,

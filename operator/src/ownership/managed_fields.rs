@@ -1,5 +1,5 @@
 //! Makes the operator the field manager of an object that another tool restored from a backup. A server-side
-//! apply only removes fields that its own manager has set. Without the takeover, a restored Service would
+//! apply only removes fields that its own manager has set. Without this step, a restored Service would
 //! keep a listener's port even after the listener is removed from the spec.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{FieldsV1, ManagedFieldsEntry};
@@ -25,7 +25,7 @@ const SERVER_ASSIGNED_FIELDS: [&str; 7] = [
 /// Returns an object's `managedFields`, changed so that the operator manages the content instead of the tool
 /// that created the object. Returns `None` if the operator already manages the content, as after a restore by
 /// Velero, which preserves field managers.
-pub fn take_over(managers: &[ManagedFieldsEntry]) -> Option<Vec<ManagedFieldsEntry>> {
+pub fn adopt(managers: &[ManagedFieldsEntry]) -> Option<Vec<ManagedFieldsEntry>> {
     let is_operator = |entry: &ManagedFieldsEntry| {
         entry.manager.as_deref() == Some(MANAGER) && entry.operation.as_deref() == Some("Apply")
     };

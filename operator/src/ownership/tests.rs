@@ -81,7 +81,7 @@ fn owner_replaces_earlier_owner_of_same_name() {
 }
 
 #[test]
-fn operator_takes_over_managed_fields_of_a_copy() {
+fn operator_adopts_managed_fields_of_a_copy() {
     let entry = |manager: &str, operation: &str, fields: Value| -> ManagedFieldsEntry {
         serde_json::from_value(json!({ "manager": manager, "operation": operation, "fieldsV1": fields }))
             .unwrap()
@@ -89,8 +89,8 @@ fn operator_takes_over_managed_fields_of_a_copy() {
     let all =
         json!({ "f:metadata": { "f:labels": {} }, "f:spec": { "f:ports": {}, "f:loadBalancerClass": {} } });
     let left = json!({ "f:metadata": { "f:labels": {} }, "f:spec": { "f:loadBalancerClass": {} } });
-    let taken = managed_fields::take_over(&[entry("kubectl", "Update", all)]).unwrap();
+    let taken = managed_fields::adopt(&[entry("kubectl", "Update", all)]).unwrap();
     let operators = entry(MANAGER, "Apply", json!({ "f:spec": { "f:ports": {} } }));
     assert_eq!(taken, [entry("kubectl", "Update", left), operators]);
-    assert_eq!(managed_fields::take_over(&taken), None);
+    assert_eq!(managed_fields::adopt(&taken), None);
 }

@@ -3,7 +3,7 @@
 use milena_controller::lease::Instant;
 use tokio::sync::mpsc;
 
-use crate::liveness::ExitedProcess;
+use crate::failure_detector::ExitedProcess;
 use crate::state::Handle;
 
 /// Applies all reported exits, so that one write handles the brokers that fail together, such as a zone.

@@ -26,8 +26,8 @@ use crate::api::with_timeout;
 use crate::brokers::Process;
 use crate::context::Context;
 use crate::error::Error;
+use crate::failure_detector::{ProbeOutcome, probe};
 use crate::identity::Identity;
-use crate::liveness::{ProbeOutcome, probe};
 use crate::namespaces::check_namespace;
 use crate::state::Clusters;
 

@@ -17,7 +17,7 @@ use super::ErrorResponse;
 use super::credentials::{Credentials, LEADER_ADDRESS, host_name, object_name, secrets};
 use crate::api::with_timeout;
 use crate::context::Context;
-use crate::liveness::{ProbeOutcome, probe};
+use crate::failure_detector::{ProbeOutcome, probe};
 
 /// Timeout of a relayed request. It exceeds the time that the leader may need to ask the group's coordinator
 /// and then the partition leaders.

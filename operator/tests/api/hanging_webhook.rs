@@ -176,7 +176,7 @@ async fn only_failed_brokers_lose_leadership_while_a_webhook_hangs() {
         assert_eq!(cluster.lease("milena").await.holder_identity.as_ref(), Some(&holder), "{seconds} s");
     }
 
-    // The standby replica takes over while the webhook hangs, and creates partitions.
+    // The standby replica becomes active while the webhook hangs, and creates partitions.
     operators.remove(&holder);
     apply(&plane.client, "KafkaTopic", "meanwhile", topic).await;
     let states = cluster.wait_until_in_sync(12).await;

@@ -71,6 +71,17 @@ fn at(path: PathBuf) -> Result<MetadataCache, FileError> {
 }
 
 #[test]
+fn a_withdrawal_is_stored_among_the_features() {
+    let (_, broker) = image(&[]).brokers.into_iter().next().unwrap();
+    let features = "group.version=1".parse().unwrap();
+    let broker = BrokerInfo { alive: true, is_withdrawn: true, features, operator: None, ..broker };
+    let record = file::Record::of_broker(1, &broker);
+    let json = serde_json::to_string(&record).unwrap();
+    assert!(json.contains(r#""features":"group.version=1,milena.withdrawn=1""#), "{json}");
+    assert_eq!(record.broker(), Some(broker));
+}
+
+#[test]
 fn the_cache_survives_a_restart() {
     let dir = tempfile::tempdir().unwrap();
     let mut memory = open(&dir);

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use k8s_openapi::jiff::Timestamp;
-use milena_controller::lease::{LeaseSnapshot, Leases, Verdict};
+use milena_controller::lease::{LeaseSnapshot, LeaseTracker, Verdict};
 use milena_controller::{Broker, Brokers, ChunkWrite, Controller, Liveness};
 use milena_crds::partition::{Generation, Member, Offline, PartitionKey, PartitionState};
 use milena_crds::{KafkaPartitionsSpec, KafkaTopic, KafkaTopicSpec, names};
@@ -28,7 +28,7 @@ const CHUNK: u32 = 0;
 pub struct Operator {
     pub life: u32,
     pub controller: Controller,
-    leases: Leases,
+    leases: LeaseTracker,
     pub facts: BTreeMap<i32, Lease>,
     /// The latest version of the KafkaPartitions object that this operator has seen.
     known: usize,
@@ -52,7 +52,7 @@ impl Operator {
         Operator {
             life,
             controller,
-            leases: Leases::default(),
+            leases: LeaseTracker::default(),
             facts: BTreeMap::new(),
             known: 0,
             delivered: vec![0; brokers],
@@ -79,14 +79,14 @@ impl Operator {
         let sight = LeaseSnapshot { epoch: lease.epoch, stamp: &stamp, duration: LEASE };
         self.leases.observe(id, &sight, live, now);
         if lease.released {
-            self.leases.gone(id, lease.epoch);
+            self.leases.record_exit(id, lease.epoch);
         }
         self.facts.insert(id, lease.clone());
     }
 
     /// Returns the brokers and their liveness, as this operator sees them.
     fn brokers(&self, now: i64) -> Brokers {
-        let verdict = self.leases.judge(self.now(now));
+        let verdict = self.leases.evaluate(self.now(now));
         let liveness = |id: &i32| match &verdict {
             Verdict::Brokers(all) => all.get(id).copied().unwrap_or(Liveness::Dead),
             Verdict::Suspicious(_) => Liveness::Unknown,
@@ -235,14 +235,14 @@ impl World {
     /// dead.
     fn probe_brokers(&mut self, at: usize) {
         let now = self.operators[at].now(self.now);
-        if let Verdict::Suspicious(brokers) = self.operators[at].leases.judge(now) {
+        if let Verdict::Suspicious(brokers) = self.operators[at].leases.evaluate(now) {
             for id in brokers {
                 let broker = usize::try_from(id).unwrap();
                 let operator = &mut self.operators[at];
                 let epoch = operator.leases.epoch(id).unwrap_or_default();
                 match self.nodes[broker].acts() {
-                    true => operator.leases.answered(id, now),
-                    false => operator.leases.gone(id, epoch),
+                    true => operator.leases.record_probe_response(id, now),
+                    false => operator.leases.record_exit(id, epoch),
                 }
             }
         }
@@ -252,7 +252,7 @@ impl World {
     pub fn connection_refused(&mut self, broker: usize) {
         let epoch = self.store.lease(broker).epoch;
         for operator in self.operators.iter_mut().filter(|operator| !operator.paused) {
-            operator.leases.gone(i32::try_from(broker).unwrap(), epoch);
+            operator.leases.record_exit(i32::try_from(broker).unwrap(), epoch);
         }
     }
 

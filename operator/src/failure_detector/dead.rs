@@ -13,14 +13,14 @@ use kube::api::{Patch, PatchParams};
 use milena_crds::names;
 use serde_json::json;
 
-use super::Liveness;
+use super::FailureDetector;
 use crate::api::{MANAGER, with_timeout};
 use crate::brokers::UnmarkedDeadBroker;
 use crate::clock::Clock;
 use crate::context::Context;
 use crate::state::Handle;
 
-impl Liveness {
+impl FailureDetector {
     /// Starts adding the `believed-dead` annotation to the Leases of all brokers that are considered dead.
     pub fn mark_dead_brokers(&self) {
         let unmarked = self.handle.state().brokers.unmarked(self.clock.now());

@@ -7,7 +7,7 @@ use milena_controller::Brokers;
 use milena_controller::Liveness::{Alive, Dead};
 use milena_crds::partition::Generation;
 
-use super::Liveness;
+use super::FailureDetector;
 
 /// Maximum number of times that the live brokers are asked before an election.
 const MAX_ROUNDS: usize = 3;
@@ -27,7 +27,7 @@ impl Confirmations {
     }
 }
 
-impl Liveness {
+impl FailureDetector {
     /// Asks the live brokers for their log generations if a broker has died since `before`. `apply_exits` updates the
     /// brokers' state with the exits that have been reported.
     pub async fn confirm_live_brokers(

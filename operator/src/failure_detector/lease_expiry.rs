@@ -19,7 +19,7 @@ use milena_crds::names;
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
-use super::{ExitedProcess, Liveness};
+use super::{ExitedProcess, FailureDetector};
 use crate::api::with_timeout;
 use crate::brokers::Process;
 use crate::clock::Clock;
@@ -43,7 +43,7 @@ pub async fn probe_overdue_brokers(handle: Arc<Handle>, identity: Identity, cloc
         let now = clock.now();
         let (overdue, vanished, next) = {
             let mut state = handle.state();
-            (state.brokers.begin_asking(now), state.brokers.vanished(), state.brokers.next_overdue(now))
+            (state.brokers.begin_probes(now), state.brokers.vanished(), state.brokers.next_overdue(now))
         };
         let overdue = overdue.into_iter().map(|broker| (broker, false));
         for ((broker, process), is_dead) in overdue.chain(vanished.into_iter().map(|broker| (broker, true))) {
@@ -114,7 +114,7 @@ async fn check_responds(identity: &Identity, process: &Process) -> io::Result<()
     }
 }
 
-impl Liveness {
+impl FailureDetector {
     /// Reads each broker Lease that has newly expired in the cache from the API server, to confirm that it
     /// was not renewed. Returns false if the API server does not respond, in which case no election could be
     /// written anyway.
@@ -171,7 +171,7 @@ impl Liveness {
                 self.handle.state().brokers.apply_exit(id, process.epoch, self.clock.now());
             }
         }
-        let is_unprobed = self.handle.state().brokers.has_expired_unasked(id, self.clock.now());
+        let is_unprobed = self.handle.state().brokers.has_expired_unprobed(id, self.clock.now());
         if is_unprobed {
             probe_broker(&self.handle, &self.context.identity, self.clock, id, &process).await;
         }

@@ -11,7 +11,7 @@ use milena_cluster_protocol::{PublicKey, operator_annotation};
 use milena_crds::names;
 use serde_json::json;
 
-use super::Liveness;
+use super::FailureDetector;
 use crate::api::{MANAGER, with_timeout};
 use crate::brokers::MissingOperatorKey;
 use crate::clock::Clock;
@@ -22,7 +22,7 @@ use crate::state::Handle;
 /// Maximum number of concurrent Lease writes, to leave capacity for elections.
 const CONCURRENT_KEY_WRITES: usize = 8;
 
-impl Liveness {
+impl FailureDetector {
     /// Starts writing this operator's key to the Leases that lack it, unless that is already in progress.
     pub fn publish_operator_key(&self) {
         let key = self.context.identity.key();

@@ -13,7 +13,7 @@ use kube::{Api, ResourceExt as _};
 use milena_crds::names;
 use serde_json::json;
 
-use super::Liveness;
+use super::FailureDetector;
 use crate::api::{MANAGER, ZONE_LABEL, with_timeout};
 use crate::brokers::ZoneUpdate;
 use crate::clock::Clock;
@@ -27,7 +27,7 @@ const RETRY_BACKOFF: ExponentialBuilder = ExponentialBuilder::new()
     .with_max_delay(Duration::from_secs(16))
     .without_max_times();
 
-impl Liveness {
+impl FailureDetector {
     /// Starts reading the zones of new nodes and updating the Leases that have a different zone.
     pub fn write_zones(&self) {
         if !is_complete(&self.handle) {

@@ -1,7 +1,8 @@
-//! Failure detection for brokers.
+//! The failure detector, which gathers the evidence of broker failures and acts on the verdicts. See
+//! `docs/internals/failover.md`.
 //!
 //! [`crate::brokers::Brokers`] derives each broker's liveness from its Lease and its pod. A Lease can reveal
-//! a failure late or not at all, so [`Liveness`] also keeps a connection open to each broker and probes
+//! a failure late or not at all, so [`FailureDetector`] also keeps a connection open to each broker and probes
 //! brokers that are late in renewing. It then tells the other brokers which brokers are dead. It trusts the
 //! addresses and public keys in the cluster's membership object ([`members`]), not those in Leases.
 
@@ -34,7 +35,7 @@ use pod_labels::PodLabeler;
 use side_task::SideTask;
 
 /// The failure detector of one cluster.
-pub struct Liveness {
+pub struct FailureDetector {
     handle: Arc<Handle>,
     context: Context,
     clock: Clock,
@@ -52,7 +53,7 @@ pub struct Liveness {
     _tasks: JoinSet<()>,
 }
 
-impl Liveness {
+impl FailureDetector {
     /// Creates a failure detector that reports exited processes to `gone`.
     pub fn new(
         handle: Arc<Handle>,

@@ -20,14 +20,14 @@ use milena_crds::v1alpha1::KafkaCluster;
 use milena_crds::{KafkaPartitions, KafkaPartitionsSpec, names};
 use serde_json::{Value, json};
 
-use super::{Liveness, ProbeOutcome, probe};
+use super::{FailureDetector, ProbeOutcome, probe};
 use crate::api::{MANAGER, owner, with_timeout};
 use crate::brokers::{MembershipChanges, UnverifiedBroker};
 use crate::context::Context;
 use crate::error::Error;
 use crate::state::Handle;
 
-impl Liveness {
+impl FailureDetector {
     /// Starts a background update of the object that lists the brokers' and the operator's keys and
     /// addresses, unless an update is already running.
     pub fn update_members(&self) {

@@ -149,6 +149,7 @@ nav:
       - Design: internals/design.md
       - Safety rules: internals/safety-rules.md
       - Replication and elections: internals/replication.md
+      - Failover: internals/failover.md
       - Transactions and groups: internals/coordinators.md
       - Tiering and restore points: internals/tiering.md
       - Mirroring: internals/mirroring.md

@@ -156,7 +156,7 @@ impl CrdUids {
     pub async fn read(client: &Client) -> Result<Self, Error> {
         let all = futures::future::try_join_all(KINDS.map(|plural| uid(client, plural))).await?;
         let all = KINDS.into_iter().zip(all);
-        // The first release had no KafkaUser CRD.
+        // The KafkaUser CRD is optional.
         if all.clone().any(|(plural, uid)| uid.is_none() && plural != USERS) {
             return Err(Error::NotFound);
         }

@@ -33,8 +33,7 @@ spec:
   podSelector: {{ $brokers }}
   policyTypes: [Ingress]
   ingress:
-  # Brokers and the operator use port 9091, or 9092 with brokers of the first release. The web console also
-  # queries other brokers.
+  # Brokers and the operator use port 9091. The web console also queries other brokers.
   - from:
     - podSelector: {{ $brokers }}
     - namespaceSelector:

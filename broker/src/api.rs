@@ -338,4 +338,4 @@ fn request_wait(timeout_ms: i32) -> Duration {
 }
 
 #[cfg(test)]
-mod takeover_tests;
+mod new_leader_tests;

@@ -1,4 +1,5 @@
-//! Tracks the health of other brokers. Leaders use it to remove dead brokers from the ISR, and metadata
+//! Tracks the health of other brokers, from this broker's connections and the operator's marks in their Leases.
+//! Leaders use it to remove dead brokers from the ISR, and metadata
 //! requests use it to wait for the next leader. This module only receives events; `probe` does the I/O.
 //!
 //! Mistaking a live broker for dead is safe, because every resulting change of a partition's state is a
@@ -57,9 +58,9 @@ pub struct Health {
 #[derive(Clone, Debug, Default)]
 struct BrokerHealth {
     lease: Lease,
-    /// When this broker saw the other broker's Lease expire. `None` if the Lease is valid, or was never seen
+    /// When this broker saw the other broker's Lease end. `None` if the Lease is valid, or was never seen
     /// valid.
-    expired_at: Option<Instant>,
+    lease_ended_at: Option<Instant>,
     /// When the other broker closed or refused a connection. Cleared when a connection to or from it
     /// succeeds.
     hung_up: Option<Disconnect>,
@@ -74,9 +75,10 @@ enum Lease {
     /// The metadata image does not contain the broker.
     #[default]
     Unknown,
-    Expired,
-    /// The Lease has not expired. The value lists the partitions whose replicas are offline on that broker.
-    Renewed(Arc<Offline>),
+    /// The broker has released its Lease, or the operator has marked it as dead.
+    Ended,
+    /// The broker counts as alive. The value lists the partitions whose replicas are offline on that broker.
+    Held(Arc<Offline>),
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -112,13 +114,13 @@ impl Health {
         for (id, record) in &mut self.brokers {
             let lease = match image.brokers.get(id) {
                 None => Lease::Unknown,
-                Some(broker) if broker.alive => Lease::Renewed(broker.offline.clone()),
-                Some(_) => Lease::Expired,
+                Some(broker) if broker.alive => Lease::Held(broker.offline.clone()),
+                Some(_) => Lease::Ended,
             };
             let before = std::mem::replace(&mut record.lease, lease);
             match (before, &record.lease) {
-                (_, Lease::Renewed(_)) => record.expired_at = None,
-                (Lease::Renewed(_), _) => record.expired_at = Some(now),
+                (_, Lease::Held(_)) => record.lease_ended_at = None,
+                (Lease::Held(_), _) => record.lease_ended_at = Some(now),
                 _ => {}
             }
         }
@@ -185,7 +187,7 @@ impl Health {
     pub fn peer_health(&self, broker: i32, key: &PartitionKey) -> PeerHealth {
         let Some(record) = self.brokers.get(&broker) else { return PeerHealth::Dead };
         match &record.lease {
-            Lease::Renewed(offline) if !record.has_no_process && !offline.contains(key) => {
+            Lease::Held(offline) if !record.has_no_process && !offline.contains(key) => {
                 self.health_from_activity(record)
             }
             _ => PeerHealth::Dead,
@@ -209,8 +211,8 @@ impl Health {
     /// if another broker is dead or has offline replicas.
     pub fn requires_isr_removals(&self) -> bool {
         self.brokers.values().any(|record| match &record.lease {
-            Lease::Renewed(offline) => record.has_no_process || !offline.is_empty(),
-            Lease::Expired | Lease::Unknown => true,
+            Lease::Held(offline) => record.has_no_process || !offline.is_empty(),
+            Lease::Ended | Lease::Unknown => true,
         })
     }
 
@@ -238,7 +240,7 @@ impl Health {
     /// Returns whether a broker went down so recently that metadata responses should still list it.
     pub fn is_listed(&self, broker: i32, now: Instant) -> bool {
         let Some(record) = self.brokers.get(&broker) else { return false };
-        let went = [record.hung_up.map(|known| known.last), record.expired_at];
+        let went = [record.hung_up.map(|known| known.last), record.lease_ended_at];
         went.into_iter().flatten().any(|at| now.duration_since(at) < STAY_LISTED_TIME)
     }
 

@@ -42,7 +42,7 @@ pub enum ClaimOutcome {
     Matches,
     /// The local log differs from the source cluster's, so the mirror must not take over the partition.
     Differs,
-    /// The takeover of the partition is complete: its leader has seen `mirror=` in the partition state.
+    /// The claim of the partition is complete: its leader has seen `mirror=` in the partition state.
     Follows,
 }
 
@@ -78,7 +78,7 @@ pub struct TopicsReport {
     /// Existing local topics that the mirror may take over, because their logs looked like prefixes of the
     /// source cluster's. The result is preliminary, because clients could still write to the topics.
     pub candidates: BTreeSet<Uuid>,
-    /// The number of the takeover attempt ([`Claims::round`]) that `outcomes` belongs to.
+    /// The number of the claim ([`Claims::round`]) that `outcomes` belongs to.
     pub claim_round: i64,
     /// For each partition that this broker leads, the result of comparing its log with the source cluster's.
     /// A result is valid only in the partition epoch that it names.

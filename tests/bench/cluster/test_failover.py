@@ -23,7 +23,7 @@ OTHERS = (1, 2)
 QUIET = 7
 
 
-class Takeover:
+class Failover:
     """Records when all partitions had a new leader, and when the lost broker had left every ISR."""
 
     def __init__(self, watch):
@@ -109,7 +109,7 @@ def test_a_broker_that_leads_all_is_killed(space, operator, figure, count, leade
     addresses = [space.get("pod", f"{name}-{broker}")["status"]["podIP"] for broker in OTHERS]
     writer = machine.start_inside(*machine.python(HERE / "write_recovery.py", count, "many-", *addresses))
     watch = Watch(space, "kafkapartitions")
-    takeover = Takeover(watch)
+    failover = Failover(watch)
     try:
         assert writer.stdout.readline().strip() == "ready", writer.stderr.read()
         time.sleep(5)
@@ -125,17 +125,17 @@ def test_a_broker_that_leads_all_is_killed(space, operator, figure, count, leade
             at, some = line.split()
             done, last = done + int(some), max(last, float(at))
             half = half or (last if done * 2 >= count else None)
-        until("the lost broker is out of sync everywhere", takeover.is_over)
+        until("the lost broker is out of sync everywhere", failover.is_over)
         after = writes()
     finally:
         watch.process.kill()
         writer.kill()
     found = {
-        "leaders": round(takeover.elected - begun, 3),
-        "out of the ISR": round(takeover.removed - begun, 3),
+        "leaders": round(failover.elected - begun, 3),
+        "out of the ISR": round(failover.removed - begun, 3),
         "half take acks=all": round(half - begun, 3),
         "all take acks=all": round(last - begun, 3),
-        "objects": takeover.objects,
+        "objects": failover.objects,
         "writes": {verb: after[verb] - before.get(verb, 0) for verb in after if after[verb] != before.get(verb, 0)},
     }
     print(found, flush=True)

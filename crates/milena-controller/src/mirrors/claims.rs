@@ -34,7 +34,7 @@ const POLL_INTERVAL: (Duration, Duration) = (Duration::from_millis(20), Duration
 /// with the source.
 type Outcomes<'a> = BTreeMap<Uuid, Vec<(&'a Partition<'a>, Option<ClaimOutcome>)>>;
 
-/// Drives one mirror's takeover of topics that already exist in this cluster. This struct holds only timers,
+/// Drives one mirror's claim of topics that already exist in this cluster. This struct holds only timers,
 /// so it need not be persisted across operator restarts.
 #[derive(Debug, Default)]
 pub(super) struct Claimer {
@@ -96,13 +96,13 @@ impl Claimer {
             return;
         }
         // Skip the topics that this mirror already copies. An outdated broker report may still list them as
-        // candidates for a takeover.
+        // candidates for a claim.
         let claimed: BTreeSet<Uuid> = snapshot.fully_following_topics();
         let reports = || snapshot.reports().map(|report| &report.found.topics);
         let candidates = reports().flat_map(|report| &report.candidates).filter(|id| !claimed.contains(*id));
         let topics: BTreeSet<Uuid> = candidates.take(MAX_TOPICS).copied().collect();
         if !topics.is_empty() {
-            // Give this takeover attempt a higher number than any attempt that brokers report. The persisted
+            // Give this claim a higher number than any attempt that brokers report. The persisted
             // number alone may be too low if the mirror's state was re-created or restored from a backup.
             let last = reports().map(|report| report.claim_round).fold(claims.round, i64::max);
             *claims = Claims { round: last.saturating_add(1), topics, decided: false };
@@ -147,7 +147,7 @@ fn differs(partitions: &[(&Partition<'_>, Option<ClaimOutcome>)]) -> bool {
 }
 
 /// Returns whether brokers can stop blocking writes to a topic that the mirror is taking over. That is the
-/// case if the takeover has failed because a log differs from the source's. It is also the case once all
+/// case if the claim has failed because a log differs from the source's. It is also the case once all
 /// leaders have seen `mirror=` in their partition states. If the block were lifted before that, a leader
 /// would append client writes to a partition that should follow the source.
 fn is_finished(partitions: &[(&Partition<'_>, Option<ClaimOutcome>)]) -> bool {

@@ -50,7 +50,7 @@ pub fn may_claim(plan: &MirrorPlan, image: &ClusterImage, topic: &Topic) -> bool
 /// Returns whether a partition leader may fetch a topic's records from the source.
 ///
 /// Fetching can delete local records, so it starts only after the mirror has finished taking over an existing
-/// local topic. The takeover blocks writes, compares the logs a last time, and finally records the source
+/// local topic. The claim blocks writes, compares the logs a last time, and finally records the source
 /// topic in the KafkaTopic (`topic.origin`).
 #[must_use]
 pub fn may_fetch(mirror: &str, topic: &Topic) -> bool {

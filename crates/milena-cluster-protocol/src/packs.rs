@@ -166,7 +166,6 @@ impl fmt::Display for Unsaved {
 /// A broker's response.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub enum Response {
     /// The records are in the bucket.
     Done(Saved),

@@ -122,7 +122,7 @@ pub(crate) struct Planner {
     gone: VecDeque<Uuid>,
     /// The deleted KafkaTopics, kept until their deletion is recorded in the KafkaPartitions objects.
     pub(crate) deleted_objects: HashMap<Uuid, Arc<KafkaTopic>>,
-    /// The topic id that each waiting KafkaTopic is about to take over, by the KafkaTopic's UID.
+    /// The topic id that each waiting KafkaTopic is about to receive, by the KafkaTopic's UID.
     pub(crate) offered_topics: BTreeMap<Uuid, Uuid>,
     /// The statuses that are being written, by KafkaTopic name.
     pub(crate) sent_statuses: HashMap<String, KafkaTopicStatus>,

@@ -19,13 +19,13 @@ impl Planner {
             let uids = waiting.filter_map(|name| inputs.topics.get(name)?.own_id());
             self.offered_topics.extend(uids.map(|uid| (uid, id)));
         }
-        // The removed KafkaTopic may itself have been about to take over a deleted one's topic.
+        // The removed KafkaTopic may itself have been about to receive a deleted one's topic.
         let offered = removed.own_id().and_then(|uid| self.offered_topics.remove(&uid));
         let deleted = offered.filter(|id| self.deletion_was_observed(*id) && !inputs.ids.contains_key(id));
         self.pending_deletions.extend(deleted);
     }
 
-    /// Postpones the deletion of each topic that a KafkaTopic is about to take over. Cancels the deletion once
+    /// Postpones the deletion of each topic that a KafkaTopic is about to receive. Cancels the deletion once
     /// the handover is complete, and resumes it if the handover has become impossible.
     pub(crate) fn update_handovers(&mut self, inputs: &Inputs) {
         for (uid, id) in std::mem::take(&mut self.offered_topics) {

@@ -32,7 +32,7 @@ pub(crate) struct TopicReadiness {
     /// adopts the records of an earlier topic, or its current id came from another KafkaTopic and must not be
     /// kept.
     pub(crate) new_id: Option<Uuid>,
-    /// The id of the topic that this KafkaTopic takes over if the KafkaTopic that has it is deleted.
+    /// The id of the topic that this KafkaTopic receives in a handover if the KafkaTopic that has it is deleted.
     pub(crate) awaited_id: Option<Uuid>,
     /// A message that lists the changes that are deferred while the topic is paused.
     held_back: Option<String>,

@@ -1,6 +1,6 @@
 //! Tracks the health of other brokers, from this broker's connections and the operator's marks in their Leases.
-//! Leaders use it to remove dead brokers from the ISR, and metadata
-//! requests use it to wait for the next leader. This module only receives events; `probe` does the I/O.
+//! Leaders use it to remove dead brokers from the ISR, and metadata requests use it to wait for the next leader.
+//! This module only receives events; `probe` does the I/O.
 //!
 //! Mistaking a live broker for dead is safe, because every resulting change of a partition's state is a
 //! compare-and-swap (safety rules 1 and 9).

@@ -172,7 +172,6 @@ async fn mark_and_save(
             packs::Response::Failed(reason) => {
                 return Err(CutError::Failed(format!("broker {broker}: {reason}")));
             }
-            other => return Err(CutError::Failed(format!("broker {broker}: unexpected response {other:?}"))),
         }
     }
     let mut not_ready = unsaved.iter().filter(|one| one.cause == Cause::NotReady);

@@ -464,7 +464,7 @@ impl ComparisonContext<'_> {
     /// source's log.
     ///
     /// This check runs again after the controller has assigned the topic's partitions to the mirror, when
-    /// clients can no longer write to the local logs. If it passes then, this function completes the takeover
+    /// clients can no longer write to the local logs. If it passes then, this function completes the claim
     /// by recording which source topic the local topic mirrors.
     async fn claim(
         &self,

@@ -88,7 +88,7 @@ impl Host for ConsoleHost {
     }
 
     fn allows_changes(&self) -> bool {
-        self.process.brokers().iter().any(|broker| broker.config().page_changes)
+        self.process.brokers().iter().any(|broker| broker.config().console_changes)
     }
 
     fn memory_bytes(&self) -> usize {
@@ -101,7 +101,7 @@ impl Host for ConsoleHost {
             let config = broker.config();
             all.extend(
                 config
-                    .page_hosts
+                    .console_hosts
                     .split(',')
                     .map(|name| name.trim().to_owned())
                     .filter(|name| !name.is_empty()),

@@ -186,9 +186,9 @@ broker_config! {
     /// The highest level of `streams.version` that clients may use.
     max_streams_version: i16 = "milena.max.streams.version";
     /// Whether the web console allows changes.
-    page_changes: bool = "milena.page.changes";
+    console_changes: bool = "milena.page.changes";
     /// Host names under which the web console may be accessed.
-    page_hosts: String = "milena.page.hosts";
+    console_hosts: String = "milena.page.hosts";
     /// Number of partitions of `__consumer_offsets`.
     offsets_topic_partitions: i32 = "offsets.topic.num.partitions";
     /// Replication factor of `__consumer_offsets`.

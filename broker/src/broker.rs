@@ -21,10 +21,10 @@ use milena_peers::{Identity, Peers};
 use milena_storage::LogDirs;
 
 use crate::{
+    authentication::Logins,
     disks::Moves,
     fetch::{CacheLimits, SessionCache},
     health::HealthMetrics,
-    login::Logins,
     schemas::{SchemaMetrics, Schemas},
     scrub::ScrubMetrics,
 };

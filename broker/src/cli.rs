@@ -13,7 +13,7 @@ use milena_archive_io::ObjectStorageArgs;
 use milena_control_kubernetes::KubernetesArgs;
 use milena_node::memory::SMALLEST_LIMIT;
 
-use crate::login::Mechanism;
+use crate::authentication::Mechanism;
 
 /// Stand-in for the Kubernetes options in a build without Kubernetes support. If `--cluster` is set, the
 /// broker was started in Kubernetes and refuses to run.

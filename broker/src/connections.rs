@@ -4,11 +4,11 @@
 //! order. Brokers and the operator connect to the [`internal_port`], and HTTP clients to [`rest`] and
 //! [`schemas`].
 
+mod authentication;
 mod client;
 mod http_port;
 mod ingress_link;
 mod internal_port;
-mod login;
 mod parked;
 mod pipeline;
 mod ports;

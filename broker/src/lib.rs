@@ -16,6 +16,7 @@
 //! - The internal listener serves nothing to a peer that has not authenticated as a broker or the operator.
 
 pub mod api;
+pub mod authentication;
 mod broker;
 pub mod cli;
 mod connections;
@@ -28,7 +29,6 @@ mod health;
 pub mod http;
 mod local_client;
 pub mod logging;
-pub mod login;
 mod process;
 mod reassign;
 mod reports;

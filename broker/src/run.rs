@@ -31,14 +31,14 @@ use crate::{
 };
 
 mod control;
+mod effective_config;
 mod forwarding;
 #[cfg(feature = "kubernetes")]
 mod kubernetes;
 mod legacy_throttles;
-mod settings;
 pub(crate) mod standalone;
 
-use settings::StartupConfig;
+use effective_config::StartupConfig;
 
 /// Maximum time to wait for leadership to move at shutdown.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -234,7 +234,7 @@ const DEFAULT_CONSOLE_ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr:
 /// Binds the HTTP listener if an address is configured. Connections wait in the backlog until it is served.
 async fn listen_http(cli: &Cli) -> Result<Option<Listener>, BindError> {
     match cli.http_listen {
-        Some(address) => Listener::try_bind(address, "--http-listen").await.map(Some),
+        Some(address) => Listener::bind(address, "--http-listen").await.map(Some),
         None => Ok(None),
     }
 }
@@ -242,9 +242,7 @@ async fn listen_http(cli: &Cli) -> Result<Option<Listener>, BindError> {
 /// Binds the schema registry's listener if an address is configured.
 async fn listen_schemas(cli: &Cli) -> Result<Option<Listener>, BindError> {
     match cli.schemas_listen {
-        Some(address) => {
-            Listener::try_bind(address, "--schemas-listen, or spec.schemaRegistry").await.map(Some)
-        }
+        Some(address) => Listener::bind(address, "--schemas-listen, or spec.schemaRegistry").await.map(Some),
         None => Ok(None),
     }
 }
@@ -252,7 +250,7 @@ async fn listen_schemas(cli: &Cli) -> Result<Option<Listener>, BindError> {
 /// Binds the REST API's listener if an address is configured.
 async fn listen_rest(cli: &Cli) -> Result<Option<Listener>, BindError> {
     match cli.rest_listen {
-        Some(address) => Listener::try_bind(address, "--rest-listen, or spec.restApi").await.map(Some),
+        Some(address) => Listener::bind(address, "--rest-listen, or spec.restApi").await.map(Some),
         None => Ok(None),
     }
 }
@@ -267,7 +265,7 @@ fn announce_schemas(broker: &Broker, cli: &Cli) {
 /// Binds the ZooKeeper-compatible listener if an address is configured.
 async fn listen_zookeeper(cli: &Cli) -> Result<Option<Listener>, BindError> {
     match cli.zookeeper_listen {
-        Some(address) => Listener::try_bind(address, "--zookeeper-listen, or spec.zookeeper").await.map(Some),
+        Some(address) => Listener::bind(address, "--zookeeper-listen, or spec.zookeeper").await.map(Some),
         None => Ok(None),
     }
 }

@@ -15,7 +15,7 @@ use milena_reasons::{Reason, condition_type};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::settings::{Config, check_topic_config};
+use crate::configs::{Config, check_topic_config};
 use crate::{KafkaCluster, KafkaClusterSpec, KafkaConnect, KafkaConnectSpec, KafkaTopic};
 
 pub use record::{Recorded, digest};

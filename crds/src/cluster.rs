@@ -120,19 +120,19 @@ pub struct KafkaClusterSpec {
     pub storage: Storage,
     /// Broker configuration, with Kafka's config keys. Includes the defaults for topics.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    #[serde(deserialize_with = "crate::settings::deserialize::broker_config")]
-    #[schemars(schema_with = "crate::settings::broker_config_schema")]
+    #[serde(deserialize_with = "crate::configs::deserialize::broker_config")]
+    #[schemars(schema_with = "crate::configs::broker_config_schema")]
     pub config: BTreeMap<String, ConfigValue>,
     /// Overrides of config for individual brokers, by broker id. Only dynamic configs are allowed.
     /// kafka-configs.sh stores its changes here.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    #[serde(deserialize_with = "crate::settings::deserialize::config_by_broker")]
-    #[schemars(schema_with = "crate::settings::per_broker_config_schema")]
+    #[serde(deserialize_with = "crate::configs::deserialize::config_by_broker")]
+    #[schemars(schema_with = "crate::configs::per_broker_config_schema")]
     pub config_by_broker: BTreeMap<String, BTreeMap<String, ConfigValue>>,
     /// Overrides of config for individual groups, by group id. kafka-configs.sh stores its changes here.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    #[serde(deserialize_with = "crate::settings::deserialize::config_by_group")]
-    #[schemars(schema_with = "crate::settings::groups_config_schema")]
+    #[serde(deserialize_with = "crate::configs::deserialize::config_by_group")]
+    #[schemars(schema_with = "crate::configs::groups_config_schema")]
     pub config_by_group: BTreeMap<String, BTreeMap<String, ConfigValue>>,
     /// Client listeners. Default: one plaintext listener on port 9092, reachable inside the Kubernetes
     /// cluster.

@@ -8,7 +8,7 @@ use k8s_openapi::jiff::SignedDuration;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use crate::settings::{Config, broker_setting};
+use crate::configs::{Config, broker_setting};
 use crate::{ConfigValue, KafkaTopicSpec, names};
 
 /// Returns how long soft-deleted topics can be restored under the cluster's `config`.

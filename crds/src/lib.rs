@@ -13,6 +13,7 @@
 pub mod accepted;
 pub mod balance;
 pub mod cluster;
+pub mod configs;
 pub mod connect;
 pub mod connector;
 pub mod credentials;
@@ -32,7 +33,6 @@ pub mod restore;
 pub mod rollback;
 pub mod rules;
 pub mod schema;
-pub mod settings;
 pub mod topic;
 pub mod user;
 pub mod v1alpha1;

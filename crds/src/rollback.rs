@@ -7,8 +7,8 @@ use milena_reasons::condition_type::{PARTITIONS_RECOVERED, RESTORE_ACCEPTED, TOP
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+use crate::configs::{Config, retention};
 use crate::names;
-use crate::settings::{Config, retention};
 
 /// Annotation of a KafkaCluster: the number of the last restore that an administrator has accepted.
 pub const ACCEPT_RESTORE: &str = "milena.dev/accept-restore";

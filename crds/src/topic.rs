@@ -115,8 +115,8 @@ pub struct KafkaTopicSpec {
     pub replicas: Option<i32>,
     /// Topic configuration, with Kafka's config keys. A removed key reverts to the cluster's default.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    #[serde(deserialize_with = "crate::settings::deserialize::topic_config")]
-    #[schemars(schema_with = "crate::settings::topic_config_schema")]
+    #[serde(deserialize_with = "crate::configs::deserialize::topic_config")]
+    #[schemars(schema_with = "crate::configs::topic_config_schema")]
     pub config: BTreeMap<String, ConfigValue>,
 }
 

@@ -44,7 +44,7 @@ pub async fn handle(call: &Call, mirrors: &Mirrors, request: AlterConfigsRequest
 fn replaced(subject: &CurrentConfig<'_>, wanted: &[AlterableConfig]) -> Result<ConfigChanges, Refusal> {
     let mut changes: ConfigChanges = subject.set.keys().map(|name| (name.clone(), None)).collect();
     // Kafka's tools do not expect this request to remove IP quotas.
-    changes.remove(milena_crds::settings::connection_rates::CONFIG);
+    changes.remove(milena_crds::configs::connection_rates::CONFIG);
     for setting in wanted {
         let Some(value) = &setting.value else {
             let message = format!("Null value not supported for : {}", &*setting.name);

@@ -24,7 +24,7 @@ const LOGGERS: &[&str] = &[
     "milena_broker::connections",
     "milena_broker::disks",
     "milena_broker::fetch",
-    "milena_broker::login",
+    "milena_broker::authentication",
     "milena_broker::run",
     "milena_broker::zookeeper",
     "milena_control",

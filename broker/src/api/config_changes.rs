@@ -7,11 +7,11 @@ use kafka_protocol::ResponseError;
 use milena_auth::acl::AclOperation;
 use milena_control::{ConfigChanges, Refusal, Scope as Metadata};
 use milena_crds::{
-    rollback::{ACCEPT_RESTORE, CLUSTER},
-    settings,
-    settings::{
+    configs,
+    configs::{
         Config, Scope, Setting, SettingError, broker_setting, canonical, group_setting, topic_setting,
     },
+    rollback::{ACCEPT_RESTORE, CLUSTER},
 };
 use milena_mirror_io::{Mirrors, TopicProxy};
 use milena_node::audit::{broker_object_name, shown};
@@ -135,7 +135,7 @@ async fn apply_to_topic(
     })?;
     let mut changes = changes(&CurrentConfig { set: &topic.config, find: topic_setting })?;
     drop_redundant_deletions(&topic.config, &mut changes);
-    settings::check_topic_config(&after(&topic.config, &changes)).map_err(invalid)?;
+    configs::check_topic_config(&after(&topic.config, &changes)).map_err(invalid)?;
     milena_node::topics::check_tier_settings(
         &call.node,
         Some(&topic.config),
@@ -184,7 +184,7 @@ pub async fn apply_to_brokers(
         if let Some(given) = value {
             let refused =
                 |error: SettingError| Refusal::new(ResponseError::InvalidRequest, error.to_string());
-            settings::check_dynamic(scope, name, given).map_err(refused)?;
+            configs::check_dynamic(scope, name, given).map_err(refused)?;
             *given = broker_setting(name).map_or_else(|| given.clone(), |row| row.kind.canonical(given));
         }
     }
@@ -211,7 +211,7 @@ async fn apply_to_group(
     changes: impl FnOnce(&CurrentConfig<'_>) -> Result<ConfigChanges, Refusal>,
 ) -> Result<(), Refusal> {
     let refused = |error: SettingError| Refusal::new(ResponseError::InvalidRequest, error.to_string());
-    settings::check_group_id(name).map_err(refused)?;
+    configs::check_group_id(name).map_err(refused)?;
     call.node.catch_up(Metadata::ClusterConfig).await?;
     let config = call.node.config();
     let mut groups = config.layers.groups.clone();
@@ -219,7 +219,7 @@ async fn apply_to_group(
     let mut changes = changes(&CurrentConfig { set: &set, find: group_setting })?;
     drop_redundant_deletions(&set, &mut changes);
     let after = after(&set, &changes);
-    settings::check_group_config(&after, config.values.all()).map_err(invalid)?;
+    configs::check_group_config(&after, config.values.all()).map_err(invalid)?;
     if validate_only || are_changes_applied(&changes, &set) {
         return Ok(());
     }
@@ -227,7 +227,7 @@ async fn apply_to_group(
     // removing keys only makes them smaller.
     if changes.values().any(Option::is_some) {
         groups.insert(name.to_owned(), after);
-        settings::check_groups_fit(&groups).map_err(refused)?;
+        configs::check_groups_fit(&groups).map_err(refused)?;
     }
     for (name, value) in &mut changes {
         *value = value.take().map(|value| match group_setting(name) {

@@ -15,7 +15,7 @@ use milena_auth::acl::{AclOperation, AclResourceType};
 use milena_control::{NewTopic, Refusal, Scope, cluster::Topic};
 use milena_crds::{
     ConfigValue,
-    settings::{Config, TOPIC_SETTINGS},
+    configs::{Config, TOPIC_SETTINGS},
 };
 use milena_mirror_io::{Mirrors, TopicProxy};
 use milena_node::{

@@ -13,7 +13,7 @@ use milena_control::{
     Refusal, quotas,
     quotas::{Quota, QuotaEntity, QuotaSubject},
 };
-use milena_crds::settings::connection_rates::{self, DEFAULT_ADDRESS};
+use milena_crds::configs::connection_rates::{self, DEFAULT_ADDRESS};
 
 use super::{Call, strings::text};
 

@@ -31,12 +31,12 @@ use milena_config::{BrokerConfig, Layers, MinInSync, Values};
 use milena_control::Refusal;
 use milena_coordinators_io::{Coordinators, share::Queues};
 use milena_crds::{
-    partition::PartitionState,
-    settings,
-    settings::{
+    configs,
+    configs::{
         BROKER_SETTINGS, Config, Effective, GROUP_SETTINGS, Layer, Setting, SettingType, Source,
         TOPIC_SETTINGS, Update,
     },
+    partition::PartitionState,
 };
 use milena_node::auth::authorization::unauthorized;
 use milena_node::node::Node;
@@ -252,10 +252,10 @@ pub fn topic_settings(
             let min_in_sync = min_in_sync.filter(|_| setting.name == "min.insync.replicas");
             let value = match min_in_sync {
                 Some(count) => Cow::Owned(count.to_string()),
-                None => settings::effective(setting, own, broker.values.all()),
+                None => configs::effective(setting, own, broker.values.all()),
             };
             let own = Layer { source: Source::Topic, config: own };
-            let synonyms = with_defaults(settings::synonyms(setting, own, &layers), &broker.values);
+            let synonyms = with_defaults(configs::synonyms(setting, own, &layers), &broker.values);
             result(setting, Some(&value), synonyms).with_read_only(false)
         })
         .collect()
@@ -266,8 +266,8 @@ fn group_settings(broker: &BrokerConfig, group: &str) -> Vec<DescribeConfigsReso
     let (layers, nothing) = (broker.layers.sorted(), Config::new());
     let own = Layer { source: Source::Group, config: broker.layers.groups.get(group).unwrap_or(&nothing) };
     let described = |setting: &Setting| {
-        let value = settings::effective(setting, own.config, broker.values.all());
-        let mut synonyms = with_defaults(settings::synonyms(setting, own, &layers), &broker.values);
+        let value = configs::effective(setting, own.config, broker.values.all());
+        let mut synonyms = with_defaults(configs::synonyms(setting, own, &layers), &broker.values);
         if let ([], Some(default)) = (setting.synonyms, setting.default) {
             synonyms.push(Effective { name: setting.name, value: default.into(), source: Source::Default });
         }
@@ -308,7 +308,7 @@ fn describe_broker_config(layers: &Layers) -> Vec<DescribeConfigsResourceResult>
     BROKER_SETTINGS
         .iter()
         .filter_map(|setting| {
-            let mut synonyms = with_defaults(settings::own_synonyms(setting, &sorted), &layers.start);
+            let mut synonyms = with_defaults(configs::own_synonyms(setting, &sorted), &layers.start);
             if THROTTLE_RATES.contains(&setting.name) {
                 synonyms.retain(|synonym| synonym.source != Source::Default);
                 if synonyms.is_empty() {

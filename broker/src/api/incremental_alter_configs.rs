@@ -14,7 +14,7 @@ use kafka_protocol::{
     protocol::StrBytes,
 };
 use milena_control::{ConfigChanges, Refusal};
-use milena_crds::settings::SettingType;
+use milena_crds::configs::SettingType;
 use milena_mirror_io::Mirrors;
 
 use super::{

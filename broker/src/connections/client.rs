@@ -30,7 +30,7 @@ use tokio::{
 };
 
 use super::{
-    invalid, login,
+    authentication, invalid,
     parked::{is_long_poll, park},
     pipeline::Pipeline,
 };
@@ -100,7 +100,7 @@ pub async fn serve(
     }
     let mut reader = FrameReader::default();
     // Boxed, so that the future's memory is freed after authentication.
-    let entering = Box::pin(login::authenticate(connection, &mut reader, &broker));
+    let entering = Box::pin(authentication::authenticate(connection, &mut reader, &broker));
     let entered = tokio::select! {
         entered = entering => entered?,
         () = super::stopped(&mut stop) => return Ok(()),
@@ -150,7 +150,8 @@ pub async fn serve(
                 Some(frame) if login.begins_again(&frame.bytes) => {
                     client.respond_to_pending().await?;
                     let Client { connection, broker, .. } = &mut client;
-                    let entering = login::reauthenticate(connection, &mut reader, broker, &mut login, frame);
+                    let entering =
+                        authentication::reauthenticate(connection, &mut reader, broker, &mut login, frame);
                     ends = !Box::pin(entering).await?;
                 }
                 Some(_) if login.has_ended() => {

@@ -4,7 +4,7 @@ use std::{collections::HashMap, net::IpAddr, time::Duration};
 
 use milena_auth::SampledRate;
 use milena_config::BrokerConfig;
-use milena_crds::settings::connection_rates;
+use milena_crds::configs::connection_rates;
 use tokio::time::Instant;
 
 /// What to do with a new connection.

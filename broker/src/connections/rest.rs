@@ -22,8 +22,8 @@ use milena_rest::{Access, OPENAPI, RestApi, RestError, Route};
 
 use super::http_port::{BrokerProvider, HttpClient, HttpPort, Service};
 use crate::{
+    authentication::http::read_credentials,
     local_client::{SameCluster, own_address, sasl_for},
-    login::http::read_credentials,
 };
 
 /// Time for which a request is retried, for example while a new leader is elected.

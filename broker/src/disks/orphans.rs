@@ -119,7 +119,7 @@ mod tests {
     use std::sync::Arc;
 
     use milena_control::cluster::Topic;
-    use milena_crds::settings::Config;
+    use milena_crds::configs::Config;
     use milena_storage::{LogConfig, Owner, TopicPartition};
 
     use super::*;

@@ -30,8 +30,9 @@ use tokio::{
 use tracing::{info, warn};
 
 use super::{
-    Running, StopSignals, announce_schemas, legacy_throttles::LegacyThrottles, listen_http, listen_rest,
-    listen_schemas, listen_zookeeper, serve_http, settings::StartupConfig,
+    Running, StopSignals, announce_schemas, effective_config::StartupConfig,
+    legacy_throttles::LegacyThrottles, listen_http, listen_rest, listen_schemas, listen_zookeeper,
+    serve_http,
 };
 use crate::{
     api,

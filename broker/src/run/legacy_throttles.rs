@@ -8,7 +8,7 @@ use std::{
 };
 
 use milena_config::Values;
-use milena_crds::settings::{Config, Scope, check_dynamic};
+use milena_crds::configs::{Config, Scope, check_dynamic};
 use milena_node::node::Node;
 use tokio::time::sleep;
 use tracing::{info, warn};

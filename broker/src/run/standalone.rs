@@ -93,7 +93,7 @@ async fn serve_until(
     let authorizer = users::Authorizer::take_from(&mut cli)?;
     let (files, manifests) = read_manifests(&cli)?;
     let given = config::from_command_line(&cli)?;
-    let lowest = Listener::try_bind(cli.listen, "--listen").await?;
+    let lowest = Listener::bind(cli.listen, "--listen").await?;
     cli.listen.set_port(lowest.address().port());
 
     let data = ClusterData::open(&cli, &new_ids)?;

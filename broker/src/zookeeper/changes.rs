@@ -5,7 +5,7 @@ use std::{fmt::Display, net::SocketAddr, time::Duration};
 use kafka_protocol::ResponseError;
 use milena_auth::{Principal, acl::AclOperation};
 use milena_control::{ConfigChanges, Refusal, Scope as Metadata};
-use milena_crds::{settings, settings::Scope};
+use milena_crds::{configs, configs::Scope};
 use milena_node::{
     assignments,
     audit::{broker_object_name, is_change_stored, shown},
@@ -129,7 +129,7 @@ async fn grow_topic(by: Caller<'_>, name: &str, assignment: &Assignment) -> Resu
 async fn configure_topic(by: Caller<'_>, name: &str, config: &Config) -> Result<(), Refusal> {
     let node = by.node;
     let wanted = to_settings(config);
-    settings::check_topic_config(&wanted)
+    configs::check_topic_config(&wanted)
         .map_err(|error| Refusal::new(ResponseError::InvalidConfig, error.to_string()))?;
     node.catch_up(Metadata::TopicConfig(name)).await?;
     let view = node.view();
@@ -162,7 +162,7 @@ async fn configure_brokers(by: Caller<'_>, id: Option<i32>, config: &Config) -> 
     let wanted = config.iter().map(|(name, value)| (name.clone(), value.as_str().into())).collect();
     let changes = replaced(&own(&view), &wanted);
     for (name, value) in &changes {
-        let check = |value: &String| settings::check_dynamic(scope, name, value);
+        let check = |value: &String| configs::check_dynamic(scope, name, value);
         value
             .as_ref()
             .map_or(Ok(()), check)
@@ -178,7 +178,7 @@ async fn configure_brokers(by: Caller<'_>, id: Option<i32>, config: &Config) -> 
 }
 
 /// Returns the changes that turn `now` into `wanted`.
-fn replaced(now: &settings::Config, wanted: &settings::Config) -> ConfigChanges {
+fn replaced(now: &configs::Config, wanted: &configs::Config) -> ConfigChanges {
     let gone = now.keys().filter(|name| !wanted.contains_key(*name)).map(|name| (name.clone(), None));
     let set = wanted.iter().filter(|(name, value)| now.get(*name) != Some(value));
     gone.chain(set.map(|(name, value)| (name.clone(), Some(value.as_str().to_owned())))).collect()

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use milena_control::{MetadataSource, cluster::ClusterImage};
-use milena_crds::{partition::PartitionState, settings, settings::Config as Settings};
+use milena_crds::{configs, configs::Config as Settings, partition::PartitionState};
 use milena_net::{ListenerState, Peer};
 use milena_node::advertised::Advertised;
 use milena_zookeeper as zookeeper;
@@ -83,7 +83,7 @@ impl Cluster for ClusterView {
     }
 
     fn check_topic_config(&self, config: &Config) -> Result<(), String> {
-        settings::check_topic_config(&to_settings(config)).map_err(|error| error.to_string())
+        configs::check_topic_config(&to_settings(config)).map_err(|error| error.to_string())
     }
 }
 
@@ -107,7 +107,7 @@ fn config(settings: &Settings) -> Config {
 /// Converts a config from a ZooKeeper client to the cluster's config type, with each value in its canonical
 /// spelling.
 pub fn to_settings(config: &Config) -> Settings {
-    config.iter().map(|(name, value)| (name.clone(), settings::canonical(name, value).into())).collect()
+    config.iter().map(|(name, value)| (name.clone(), configs::canonical(name, value).into())).collect()
 }
 
 #[cfg(test)]

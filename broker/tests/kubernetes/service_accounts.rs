@@ -8,7 +8,7 @@ use kube::{
     Api,
     api::{DeleteParams, PostParams},
 };
-use milena_broker::login::Tokens;
+use milena_broker::authentication::Tokens;
 use milena_crds::listeners::ServedListener;
 use milena_test_support::{control_plane, control_plane::ControlPlane};
 use serde_json::json;

@@ -13,7 +13,7 @@ use kafka_protocol::{
     },
     protocol::StrBytes,
 };
-use milena_crds::settings::MAX_VALUE;
+use milena_crds::configs::MAX_VALUE;
 
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;

@@ -20,8 +20,8 @@ use milena_control::cluster::{ClusterImage, OBJECT_STORAGE, Topic, User};
 use milena_coordinators_io::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use milena_crds::{
     KafkaUserSpec,
+    configs::{effective, topic_setting},
     partition::PartitionKey,
-    settings::{effective, topic_setting},
 };
 use milena_node::node::Node;
 use milena_storage::clock::expiry_now_ms;

@@ -22,7 +22,7 @@ use milena_archive::{
 };
 use milena_control::{ConfigChanges, NewTopic, Refusal};
 use milena_coordinators_io::OFFSETS_TOPIC;
-use milena_crds::{moves::Moves, settings::Config};
+use milena_crds::{configs::Config, moves::Moves};
 use milena_node::{node::Node, topics};
 use milena_reasons::Reason;
 use milena_replicas::View;

@@ -21,7 +21,7 @@ mod verify;
 
 use std::collections::BTreeMap;
 
-use milena_crds::{KafkaUserSpec, settings::Config, user::SharedQuotas};
+use milena_crds::{KafkaUserSpec, configs::Config, user::SharedQuotas};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 

@@ -4,7 +4,6 @@ use std::{collections::VecDeque, time::Duration};
 
 /// Recent usage, in samples of 1 second. All times are relative to an arbitrary fixed instant.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct SampledRate {
     /// The samples that have not expired, oldest first.
     samples: VecDeque<Sample>,

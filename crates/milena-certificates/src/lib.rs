@@ -10,7 +10,7 @@
 //! Unix epoch, and all text is PEM.
 
 mod algorithms;
-mod authority;
+mod ca;
 mod chain;
 mod clients;
 mod issuers;
@@ -26,7 +26,7 @@ mod version1;
 #[cfg(test)]
 mod tests;
 
-pub use authority::{Authority, Issued};
+pub use ca::{Authority, Issued};
 pub use clients::{AnyClient, ClientVerifier};
 pub use pem_text::{NotPem, read_certificates, read_private_key};
 pub use provider::crypto_provider;

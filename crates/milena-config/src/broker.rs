@@ -54,7 +54,7 @@ broker_config! {
     max_connections_per_ip: usize = "max.connections.per.ip";
     /// Maximum number of new client connections per second.
     max_connection_rate: i32 = "max.connection.creation.rate";
-    /// IP quotas, which `milena_crds::settings::connection_rates` parses.
+    /// IP quotas, which `milena_crds::configs::connection_rates` parses.
     connection_rates_per_ip: String = "milena.connection.creation.rate.per.ip";
     /// Length of a client listener's accept queue.
     listen_backlog: i32 = "socket.listen.backlog.size";
@@ -291,7 +291,7 @@ mod tests {
     #[test]
     fn every_key_is_defined_and_has_a_default() {
         for name in BrokerConfig::NAMES {
-            let setting = milena_crds::settings::broker_setting(name);
+            let setting = milena_crds::configs::broker_setting(name);
             // `security.inter.broker.protocol` has no default, because it is derived from the listeners if
             // unset.
             let has_default = *name != "security.inter.broker.protocol";

@@ -1,7 +1,7 @@
 //! The configuration of consumer groups, share groups and Streams groups. A group's own values are clamped to
 //! the broker's bounds, and unset values come from the broker config.
 
-use milena_crds::settings::{self, Config, OffsetReset};
+use milena_crds::configs::{self, Config, OffsetReset};
 
 use crate::{BrokerConfig, values::Typed};
 
@@ -16,7 +16,7 @@ macro_rules! group_config {
         impl $config {
             /// Returns the effective config of a group whose overrides are `own`.
             pub fn resolve(broker: &BrokerConfig, own: &Config) -> Self {
-                Self { $($field: Typed::read(&settings::group_value($name, own, broker.values.all())),)* }
+                Self { $($field: Typed::read(&configs::group_value($name, own, broker.values.all())),)* }
             }
 
             /// Returns the effective config of the group with this ID. This parses strings, so do not call it
@@ -142,7 +142,7 @@ mod tests {
     fn every_key_is_defined() {
         for name in [ConsumerGroupConfig::NAMES, ShareGroupConfig::NAMES, StreamsGroupConfig::NAMES].concat()
         {
-            assert!(settings::group_setting(name).is_some(), "{name}");
+            assert!(configs::group_setting(name).is_some(), "{name}");
         }
     }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use milena_crds::settings::{Config, Layer, Source};
+use milena_crds::configs::{Config, Layer, Source};
 
 use super::Values;
 

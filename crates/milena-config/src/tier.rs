@@ -1,6 +1,6 @@
 //! Validates combinations of a topic's tiered storage configs, as Kafka does.
 
-use milena_crds::settings::Config;
+use milena_crds::configs::Config;
 
 use crate::{BrokerConfig, TopicConfig};
 

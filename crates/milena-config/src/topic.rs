@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use milena_crds::{partition::PartitionState, settings, settings::Config};
+use milena_crds::{configs, configs::Config, partition::PartitionState};
 use milena_records::{Codec, Compression, TimestampType};
 use milena_storage::{LogConfig, TierConfig};
 
@@ -162,8 +162,8 @@ struct Effective<'a> {
 
 impl Effective<'_> {
     fn get<T: Typed>(&self, name: &str) -> T {
-        match settings::topic_setting(name) {
-            Some(setting) => T::read(&settings::effective(setting, self.own, self.broker.all())),
+        match configs::topic_setting(name) {
+            Some(setting) => T::read(&configs::effective(setting, self.own, self.broker.all())),
             None => T::read(""),
         }
     }
@@ -171,8 +171,8 @@ impl Effective<'_> {
     fn schema_validation(&self) -> Option<SchemaValidation> {
         let demand = |validation: &str, strategy: &str| {
             self.get::<bool>(validation).then(|| match self.get::<String>(strategy).as_str() {
-                settings::RECORD_NAME_STRATEGY => SubjectStrategy::RecordName,
-                settings::TOPIC_RECORD_NAME_STRATEGY => SubjectStrategy::TopicRecordName,
+                configs::RECORD_NAME_STRATEGY => SubjectStrategy::RecordName,
+                configs::TOPIC_RECORD_NAME_STRATEGY => SubjectStrategy::TopicRecordName,
                 _ => SubjectStrategy::TopicName,
             })
         };
@@ -275,7 +275,7 @@ mod tests {
 
     #[test]
     fn default_min_isr_is_below_the_replication_factor() {
-        let defaults = settings::cluster_defaults(3);
+        let defaults = configs::cluster_defaults(3);
         let min = |set: &[(&str, &str)], own: &[(&str, &str)], replicas: &str| {
             let config =
                 |pairs: &[(&str, &str)]| pairs.iter().map(|(n, v)| ((*n).to_owned(), (*v).into())).collect();

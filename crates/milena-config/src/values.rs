@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use milena_crds::settings::{self, Config, SettingError};
+use milena_crds::configs::{self, Config, SettingError};
 
 /// Validated broker configs by key, with defaults for those that are not set.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -17,7 +17,7 @@ impl Values {
     /// # Errors
     /// Returns the error for the first unknown key or invalid value. It lists the allowed values.
     pub fn new(set: Config) -> Result<Values, SettingError> {
-        settings::check_broker_config(&set)?;
+        configs::check_broker_config(&set)?;
         Ok(Values { set, cluster_defaults: Config::new() })
     }
 
@@ -26,7 +26,7 @@ impl Values {
     pub fn lenient(set: &Config) -> (Values, Vec<SettingError>) {
         let mut errors = Vec::new();
         let check = |(name, value): &(&String, &milena_crds::ConfigValue)| {
-            settings::check_broker(name, value.as_str()).map_err(|error| errors.push(error)).is_ok()
+            configs::check_broker(name, value.as_str()).map_err(|error| errors.push(error)).is_ok()
         };
         let passed = set.iter().filter(check).map(|(name, value)| (name.clone(), value.clone())).collect();
         (Values { set: passed, cluster_defaults: Config::new() }, errors)
@@ -39,7 +39,7 @@ impl Values {
 
     /// Returns the cluster's default for `name`, or else the built-in default.
     fn default_of(&self, name: &str) -> Option<&str> {
-        self.cluster_default(name).or_else(|| settings::broker_setting(name)?.default)
+        self.cluster_default(name).or_else(|| configs::broker_setting(name)?.default)
     }
 
     /// Returns the value that replaces the built-in default of `name` in this cluster, if any. For example, a

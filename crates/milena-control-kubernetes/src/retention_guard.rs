@@ -13,8 +13,8 @@ use imbl::{OrdMap, ordmap::DiffItem};
 use kube::api::ObjectMeta;
 use milena_control::cluster::ClusterImage;
 use milena_crds::{
+    configs::{Config, retention},
     rollback::{CLUSTER, Revision, RollbackReport},
-    settings::{Config, retention},
 };
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;

@@ -11,11 +11,11 @@ use std::{
 
 use milena_crds::{
     KafkaPartitions, KafkaPartitionsSpec, KafkaTopic,
+    configs::Config,
     deleted::DeletedTopic,
     mirror::MirrorPlans,
     names::is_internal,
     partition::{PartitionKey, PartitionState, RemoteState},
-    settings::Config,
     topic::MAX_PARTITIONS,
     zones::{RangesByZone, Zones},
 };

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use milena_crds::KafkaTopic;
 use milena_crds::accepted::{ACCEPTED_SPEC, Accepted, Recorded as _, TopicSettings};
-use milena_crds::settings::{Config, check_topic_config};
+use milena_crds::configs::{Config, check_topic_config};
 use milena_reasons::Reason;
 
 use crate::cluster::Cluster;

@@ -6,8 +6,8 @@ use std::ops::Range;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::SignedDuration;
 use milena_crds::balance::Balance;
+use milena_crds::configs::{Config, broker_setting, cluster_defaults, effective, topic_setting};
 use milena_crds::restore::DeclaredRestore;
-use milena_crds::settings::{Config, broker_setting, cluster_defaults, effective, topic_setting};
 use milena_crds::{ConfigValue, KafkaCluster, KafkaTopic, deleted, names};
 use uuid::Uuid;
 

@@ -3,8 +3,8 @@
 
 use std::collections::{BTreeSet, HashMap};
 
+use milena_crds::configs::{Config, effective, topic_setting};
 use milena_crds::partition::{PartitionKey, PartitionState};
-use milena_crds::settings::{Config, effective, topic_setting};
 use uuid::Uuid;
 
 use crate::controller::Inputs;

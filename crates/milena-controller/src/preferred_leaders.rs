@@ -2,7 +2,7 @@
 //! its leadership after it was down.
 
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
-use milena_crds::settings::{Config, broker_setting};
+use milena_crds::configs::{Config, broker_setting};
 
 use crate::cluster::Cluster;
 

@@ -1,9 +1,9 @@
 //! Applies the brokers' reports about restored resources (safety rule 25).
 
 use k8s_openapi::jiff::SignedDuration;
+use milena_crds::configs::{Config, retention::UNCLEAN_ELECTION};
 use milena_crds::partition::PartitionState;
 use milena_crds::rollback::{CLUSTER, RollbackReport};
-use milena_crds::settings::{Config, retention::UNCLEAN_ELECTION};
 use uuid::Uuid;
 
 use crate::controller::{Controller, Inputs, Planner};

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use k8s_openapi::{apimachinery::pkg::apis::meta::v1::Time, jiff::Timestamp};
 use milena_crds::{
     KafkaTopic,
+    configs::check_topic_config,
     names::{self, check_topic_name},
     partition::{MAX_REPLICAS, Member, PartitionKey, PartitionState},
-    settings::check_topic_config,
     topic::{KafkaTopicStatus, MAX_PARTITIONS},
 };
 use milena_reasons::Reason;

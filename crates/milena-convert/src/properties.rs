@@ -6,7 +6,7 @@ mod server;
 
 use std::path::Path;
 
-use milena_crds::settings::broker_setting;
+use milena_crds::configs::broker_setting;
 
 use crate::{Conversion, read::Document, tree::Field};
 

@@ -1,7 +1,7 @@
 //! Converts broker and topic configs, validating them against the same tables as the brokers and the API
 //! server.
 
-use milena_crds::settings::{
+use milena_crds::configs::{
     self, Effect, Setting, SettingError, SettingType, broker_setting, check_broker, check_topic,
     topic_setting,
 };
@@ -97,7 +97,7 @@ fn checked(name: &str, value: &str, table: Table) -> Result<Value, String> {
         (Err(SettingError::Value { why, .. }), _) => {
             return Err(format!(
                 "invalid value \"{}\": {}",
-                settings::shown(value),
+                configs::shown(value),
                 why.trim_end_matches("; remove this config")
             ));
         }

@@ -12,8 +12,8 @@ use milena_node::memory::ClientState;
 use tokio::sync::{oneshot, watch};
 
 use super::{
-    Coordinators, GroupCoordinator, Shards, ShareCoordinator, TransactionCoordinator, events, follow,
-    settings, shard::Shard,
+    Coordinators, GroupCoordinator, Shards, ShareCoordinator, TransactionCoordinator, group_config, events,
+    follow, shard::Shard,
 };
 
 /// All kinds of coordinators. This table drives FindCoordinator, loading, and the reporting of unreadable
@@ -137,7 +137,7 @@ impl HostedMachine for GroupCoordinator {
     }
 
     fn settings(config: &BrokerConfig) -> groups::Config {
-        settings::of(config)
+        group_config::of(config)
     }
 
     fn handle_events(shard: &Shard<Self>, events: Vec<groups::Event>) {

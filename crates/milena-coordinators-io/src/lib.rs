@@ -10,6 +10,7 @@
 mod anchors;
 mod clock;
 mod events;
+mod group_config;
 mod group_lag;
 mod hanging;
 mod kind;
@@ -22,7 +23,6 @@ mod mirrored;
 mod orphans;
 mod outcomes;
 mod rewinds;
-mod settings;
 mod shard;
 pub mod share;
 mod share_jobs;

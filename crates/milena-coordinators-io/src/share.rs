@@ -28,7 +28,7 @@ use milena_coordinators::{
     share_partition::{Limits, SharePartition},
     share_state::{NO_START_OFFSET, SharePartitionKey},
 };
-use milena_crds::settings::Config;
+use milena_crds::configs::Config;
 use milena_node::node::Node;
 use milena_replicas::{Partition, Reach};
 use parking_lot::Mutex;

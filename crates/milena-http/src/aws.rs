@@ -26,7 +26,6 @@ const REFRESH_INTERVAL: i64 = 10;
 /// The reason why there are no credentials. It contains no secrets.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot get AWS credentials: {cause}")]
-#[non_exhaustive]
 pub struct CredentialError {
     cause: String,
     is_transient: bool,
@@ -48,7 +47,6 @@ impl CredentialError {
 }
 
 /// Finds, caches and refreshes credentials. If the configured source fails, no other source is tried.
-#[non_exhaustive]
 pub struct CredentialChain {
     variables: Variables,
     region: String,

@@ -41,7 +41,6 @@ pub async fn give_way() {
 
 /// A class of work, which determines where it runs and what it can wait behind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Work {
     /// Short work on which availability depends. It runs at once.
     Control,

@@ -155,7 +155,7 @@ pub fn idle_groups_blocker(plan: &MirrorPlan) -> Option<Blocker> {
 #[cfg(test)]
 mod tests {
     use milena_auth::acl::{AclOperation, AclPermission};
-    use milena_crds::{mirror::Patterns, settings::broker_setting};
+    use milena_crds::{configs::broker_setting, mirror::Patterns};
 
     use super::*;
 

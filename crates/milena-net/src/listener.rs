@@ -80,16 +80,8 @@ impl Listener {
     /// possible. `flag` is the command-line flag that sets the address, for error messages.
     ///
     /// # Errors
-    /// Returns a message that explains the failure and how to fix it.
-    pub async fn bind(address: SocketAddr, flag: &str) -> Result<Listener, String> {
-        Ok(Listener::try_bind(address, flag).await?)
-    }
-
-    /// Like [`Listener::bind`], with an error that callers can recognize by its type.
-    ///
-    /// # Errors
     /// The address is in use, needs privileges, or does not belong to this host.
-    pub async fn try_bind(address: SocketAddr, flag: &str) -> Result<Listener, BindError> {
+    pub async fn bind(address: SocketAddr, flag: &str) -> Result<Listener, BindError> {
         let bound = async {
             let tcp = match address.ip() == Ipv6Addr::UNSPECIFIED {
                 true => bind_both_families(address.port())?.listen(BACKLOG.into())?,
@@ -181,8 +173,7 @@ mod tests {
         let address = first.address();
         let message =
             format!("cannot listen on {address}: address already in use (choose another port with --listen)");
-        assert_eq!(Listener::try_bind(address, "--listen").await.unwrap_err().to_string(), message);
-        assert_eq!(Listener::bind(address, "--listen").await.unwrap_err(), message);
+        assert_eq!(Listener::bind(address, "--listen").await.unwrap_err().to_string(), message);
     }
 
     #[tokio::test]

@@ -25,10 +25,7 @@ use milena_crds::partition::{Generation, PartitionState};
 use milena_net::{ConnectedClients, Limits};
 use milena_replicas::{Partition, View};
 use milena_storage::LogDirs;
-use tokio::{
-    sync::{Mutex, watch},
-    time::timeout,
-};
+use tokio::{sync::watch, time::timeout};
 use uuid::Uuid;
 
 use crate::{
@@ -77,8 +74,6 @@ pub struct Node {
     pub bucket: OnceLock<Bucket>,
     /// Removes the files that logs no longer need.
     pub remover: FileRemover,
-    /// Serializes changes of IP quotas, because each one rewrites the whole config value.
-    pub ip_quota_changes: Mutex<()>,
     /// Number of requests to compare a replica with the others. A change wakes the scrubber.
     pub comparison_requests: AtomicU64,
     /// The state of replication through object storage.
@@ -142,7 +137,6 @@ impl Node {
             throttles,
             bucket: OnceLock::new(),
             remover: FileRemover::default(),
-            ip_quota_changes: Mutex::default(),
             comparison_requests: AtomicU64::new(0),
             transport: TransportState::new(memory::budgets()),
             schemas: SchemaCache::default(),

@@ -8,11 +8,11 @@ use std::{sync::Arc, time::Duration};
 use kafka_protocol::ResponseError;
 use milena_control::{NewTopic, Refusal, check_case_collision, cluster::Topic};
 use milena_crds::{
+    configs,
+    configs::Config,
     moves::Moves,
     names,
     partition::{MAX_REPLICAS, RemoteData},
-    settings,
-    settings::Config,
     topic::MAX_PARTITIONS,
 };
 use milena_replicas::View;
@@ -60,13 +60,13 @@ pub fn check_new(node: &Node, request: TopicRequest) -> Result<NewTopic, Refusal
     if let Some(replicas) = replicas.or(is_set.then_some(config.default_replication_factor)) {
         check_replicas(&view, replicas)?;
     }
-    settings::check_topic_config(&request.config)
+    configs::check_topic_config(&request.config)
         .map_err(|error| Refusal::new(ResponseError::InvalidConfig, error.to_string()))?;
     check_tier_settings(node, None, &request.config)?;
     let config = request
         .config
         .iter()
-        .map(|(name, value)| (name.clone(), settings::canonical(name, value.as_str()).into()));
+        .map(|(name, value)| (name.clone(), configs::canonical(name, value.as_str()).into()));
     let (replicas, config) = (replicas.map(i32::from), config.collect());
     Ok(NewTopic {
         name: request.name,

@@ -4,7 +4,6 @@ macro_rules! reasons {
     ($($title:literal { $($($name:ident)* $([$($repeated:ident)+])? => $meaning:literal,)+ })+) => {
         /// The reason of a status condition, of an Event, or of a finding of `milena health`.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-        #[non_exhaustive]
         pub enum Reason {
             $($($(#[doc = $meaning] $name,)*)+)+
         }

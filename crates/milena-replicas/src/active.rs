@@ -15,7 +15,6 @@ use crate::Partition;
 
 /// The result of [`Hosted::take_active`](crate::Hosted::take_active).
 #[derive(Default)]
-#[non_exhaustive]
 pub struct ActiveReplicas {
     /// The replicas whose state machine may have changed since the previous call, and the leaders that need
     /// an ISR check or are being reassigned.

@@ -15,7 +15,6 @@ static READS: ReadChecks = ReadChecks::new();
 
 /// Whether damaged records can be repaired.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum RepairState {
     /// A good copy exists, or the search for one has not ended.
     Repairing,
@@ -36,7 +35,6 @@ impl RepairState {
 
 /// A range of damaged records.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Damage {
     /// The damaged offsets.
     pub offsets: Range<i64>,

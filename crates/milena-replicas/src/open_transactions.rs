@@ -10,7 +10,6 @@ use super::Partition;
 
 /// A transaction that has records in a log, but no marker.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct OpenTransaction {
     /// The producer, with the epoch of the records.
     pub producer: Producer,
@@ -26,7 +25,6 @@ pub struct OpenTransaction {
 
 /// Why an open transaction may not be its producer's current transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Doubt {
     /// The log may have lost the marker, and the coordinator has not responded yet.
     Unconfirmed,

@@ -31,7 +31,6 @@ const SKIPPED_SEQUENCES: i32 = 1 << 28;
 
 /// The source of the history with which a leader continued.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum HistorySource {
     /// The leader's own log.
     Log,
@@ -43,7 +42,6 @@ pub enum HistorySource {
 
 /// The result of the election of a replica that may have lacked committed records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Recovery {
     /// The leader epoch of the election.
     pub leader_epoch: i32,

@@ -22,7 +22,6 @@ const MAX_REPORTS: usize = 8;
 
 /// A completed recovery.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct RecoveryReport {
     /// The history that the election kept.
     pub recovery: Recovery,
@@ -32,7 +31,6 @@ pub struct RecoveryReport {
 
 /// A transaction that a leader aborted, because the restore point lacks its records.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct AbortedByRecovery {
     /// The producer ID.
     pub producer_id: i64,

@@ -4,7 +4,6 @@ use milena_crds::partition::{Member, PartitionState};
 
 /// A disagreement between a leader and a follower about committed records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Dispute {
     /// This follower keeps committed records that its leader lacks.
     Keeping {

@@ -4,7 +4,6 @@ use milena_crds::partition::{Member, PartitionState};
 
 /// What a replica knows about the history of its log up to an offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Lineage {
     /// The leader epoch that wrote the offset.
     pub written_in: Option<i32>,

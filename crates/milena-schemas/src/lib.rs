@@ -58,7 +58,6 @@ impl Format {
 /// The JSON dialect of Avro data. The data does not reveal its dialect: the decimal `"2"` is 2.00 as text, but
 /// 0.50 in Avro's JSON encoding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Dialect {
     /// For people. A decimal string has digits, and a plain union value selects the first branch that matches.
     Readable,

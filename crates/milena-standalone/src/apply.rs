@@ -12,9 +12,9 @@ use milena_control::{
 use milena_controller::mirrors::{SecretData, client_properties};
 use milena_crds::{
     KafkaCluster, KafkaMirror, KafkaTopic, KafkaTopicSpec, KafkaUser,
+    configs::Config,
     mirror::ClientProperties,
     names, namespaces,
-    settings::Config,
     user::{SecretKey, UserAuthenticationType},
 };
 

@@ -10,8 +10,8 @@ use std::path::Path;
 use milena_control::cluster::Settings;
 use milena_crds::{
     GROUP, KafkaCluster, KafkaTopic, KafkaUser,
+    configs::{self, Config, SettingError, retention},
     names::TOPIC_ID,
-    settings::{self, Config, SettingError, retention},
     user::SharedQuotas,
 };
 use serde::{Serialize, de::DeserializeOwned};
@@ -166,7 +166,7 @@ impl Editable for KafkaTopic {
         if self.spec.partitions < 1 || self.spec.replicas.is_some_and(|replicas| replicas < 1) {
             return Err("spec.partitions and spec.replicas must be at least 1".to_owned());
         }
-        validate_config(&self.spec.config, settings::check_topic)
+        validate_config(&self.spec.config, configs::check_topic)
     }
 
     fn identifiers(&self) -> Vec<String> {
@@ -207,7 +207,7 @@ impl Editable for KafkaCluster {
         let mut config: Config = serde_json::from_str(text).map_err(|error| invalid(error.to_string()))?;
         // The other keys have a list with one value per broker.
         config.retain(|name, _| name.starts_with("log."));
-        settings::check_broker_config(&config).map_err(|error| invalid(error.to_string()))
+        configs::check_broker_config(&config).map_err(|error| invalid(error.to_string()))
     }
 
     fn check_edit(&self, saved: &Self, inherited: &Settings) -> Result<(), String> {
@@ -223,16 +223,16 @@ impl Editable for Settings {
         self.own
             .values()
             .chain([&self.all])
-            .try_for_each(|config| validate_config(config, settings::check_broker))
+            .try_for_each(|config| validate_config(config, configs::check_broker))
     }
 
     fn validate_strictly(value: &Value) -> Result<(), String> {
         let object: Self = yaml::object(value)?;
         for config in object.own.values().chain([&object.all]) {
-            settings::check_broker_config(config).map_err(|error| error.to_string())?;
+            configs::check_broker_config(config).map_err(|error| error.to_string())?;
         }
         for (name, value) in object.groups.values().flatten() {
-            settings::check_group(name, value.as_str()).map_err(|error| error.to_string())?;
+            configs::check_group(name, value.as_str()).map_err(|error| error.to_string())?;
         }
         Ok(())
     }

@@ -11,8 +11,8 @@ use std::{
 };
 
 use milena_crds::{
+    configs::{self, Config},
     names,
-    settings::{self, Config},
 };
 use milena_storage::{LogDir, LogDirs, TopicPartition};
 use tracing::{info, warn};
@@ -174,7 +174,7 @@ fn stored_epoch(dir: &LogDir, tp: &TopicPartition) -> Result<i32, String> {
 
 /// Returns the entries of a Kafka topic's config that Milena supports. Logs a warning for each other entry.
 fn known_settings(topic: &str, config: BTreeMap<String, String>) -> Config {
-    let check = |(name, value): &(String, String)| match settings::check_topic(name, value) {
+    let check = |(name, value): &(String, String)| match configs::check_topic(name, value) {
         Ok(()) => true,
         Err(error) => {
             warn!(topic, setting = name, value, %error, "skipping an unsupported topic config");
@@ -182,7 +182,7 @@ fn known_settings(topic: &str, config: BTreeMap<String, String>) -> Config {
         }
     };
     let kept = config.into_iter().filter(check);
-    kept.map(|(name, value)| (name.clone(), settings::canonical(&name, &value).into())).collect()
+    kept.map(|(name, value)| (name.clone(), configs::canonical(&name, &value).into())).collect()
 }
 
 fn default_settings(topic: &str) -> Config {

@@ -31,8 +31,8 @@ use milena_control::{
 use milena_controller::{Broker, Liveness, mirrors::Reports};
 use milena_crds::{
     KafkaCluster,
+    configs::Config,
     partition::{Generation, Member, PartitionKey},
-    settings::Config,
 };
 use milena_storage::LogDirs;
 use parking_lot::Mutex;

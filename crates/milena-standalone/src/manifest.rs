@@ -12,9 +12,10 @@ use std::{
 
 use k8s_openapi::{ByteString, api::core::v1::Secret};
 use milena_crds::{
-    GROUP, KafkaCluster, KafkaMirror, KafkaSchema, KafkaTopic, KafkaUser, VERSION, names,
+    GROUP, KafkaCluster, KafkaMirror, KafkaSchema, KafkaTopic, KafkaUser, VERSION,
+    configs::{self, Config, Scope, SettingError},
+    names,
     partition::MAX_REPLICAS,
-    settings::{self, Config, Scope, SettingError},
     topic::MAX_PARTITIONS,
     user::{Quotas, SharedQuotas},
     zones::Zones,
@@ -259,8 +260,8 @@ impl Document<'_> {
                 format!("{} is out of range; allowed in standalone mode: 1 to 100", cluster.spec.brokers);
             return Err(self.wrong(file, &["spec", "brokers"], &message));
         }
-        self.check_config(file, &["spec", "config"], &cluster.spec.config, settings::check_broker)?;
-        let of_one = |name: &str, value: &str| settings::check_dynamic(Scope::OneBroker, name, value);
+        self.check_config(file, &["spec", "config"], &cluster.spec.config, configs::check_broker)?;
+        let of_one = |name: &str, value: &str| configs::check_dynamic(Scope::OneBroker, name, value);
         for (id, config) in &cluster.spec.config_by_broker {
             let field = ["spec", "configByBroker", id];
             if id.parse::<u16>().is_err() {
@@ -275,9 +276,9 @@ impl Document<'_> {
         cluster.spec.quotas.iter().try_for_each(|shared| self.check_shared_quotas(file, shared))?;
         for (id, config) in &cluster.spec.config_by_group {
             let field = ["spec", "configByGroup", id];
-            self.check_config(file, &field, config, settings::check_group)?;
-            settings::check_group_id(id)
-                .and_then(|()| settings::check_group_config(config, &cluster.spec.config))
+            self.check_config(file, &field, config, configs::check_group)?;
+            configs::check_group_id(id)
+                .and_then(|()| configs::check_group_config(config, &cluster.spec.config))
                 .map_err(|error| self.wrong(file, &field, &error.to_string()))?;
         }
         Ok(())
@@ -301,8 +302,8 @@ impl Document<'_> {
             let message = format!("{wanted} is out of range; allowed: 1 to {MAX_REPLICAS}");
             return Err(self.wrong(file, &["spec", "replicas"], &message));
         }
-        self.check_config(file, &["spec", "config"], &topic.spec.config, settings::check_topic)?;
-        settings::check_topic_config(&topic.spec.config)
+        self.check_config(file, &["spec", "config"], &topic.spec.config, configs::check_topic)?;
+        configs::check_topic_config(&topic.spec.config)
             .map_err(|error| self.wrong(file, &["spec", "config"], &error.to_string()))
     }
 

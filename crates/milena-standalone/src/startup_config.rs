@@ -1,7 +1,7 @@
 //! The broker configs of the last start, as far as the stored objects have them.
 
 use milena_control::cluster::Settings;
-use milena_crds::{KafkaCluster, settings::Config};
+use milena_crds::{KafkaCluster, configs::Config};
 
 /// Annotation of the KafkaCluster: the `--config` values that a later start may need, as JSON.
 pub const STARTUP_CONFIG: &str = "milena.dev/startup-config";

@@ -23,12 +23,12 @@ use milena_controller::{Broker, ChunkWrite, Cluster, Controller, Event, HandledA
 use milena_crds::{
     KafkaCluster, KafkaClusterSpec, KafkaPartitions, KafkaTopic, KafkaUser,
     cluster::Storage,
+    configs::{Config, cluster_defaults},
     credentials::UserCredentials,
     deleted::{PermanentDeletions, kept_for},
     elections::ElectionRequest,
     names,
     partition::{Offline, PartitionKey, RemoteChange},
-    settings::{Config, cluster_defaults},
     user::SharedQuotas,
 };
 use milena_replication::Outcome;

@@ -12,7 +12,7 @@ use milena_test_support::control_plane::{self, ControlPlane};
 use kube::api::{ApiResource, DynamicObject, Patch, PatchParams};
 use kube::core::GroupVersionKind;
 use kube::{Api, Client, ResourceExt as _};
-use milena_crds::{GROUP, KafkaTopic, VERSION, settings::MAX_VALUE};
+use milena_crds::{GROUP, KafkaTopic, VERSION, configs::MAX_VALUE};
 
 #[tokio::test(flavor = "current_thread")]
 async fn api_server_accepts_valid_and_rejects_invalid_objects() {

@@ -13,7 +13,7 @@ pub mod tls;
 
 use std::{collections::BTreeMap, net::IpAddr, path::Path};
 
-use milena_crds::settings::{Effect, broker_setting};
+use milena_crds::configs::{Effect, broker_setting};
 
 use crate::{
     scram::InitialCredential,

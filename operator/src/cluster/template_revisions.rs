@@ -8,8 +8,8 @@
 use std::collections::BTreeMap;
 
 use kube::core::DynamicObject;
+use milena_crds::configs::Config;
 use milena_crds::names;
-use milena_crds::settings::Config;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 

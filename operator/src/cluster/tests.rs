@@ -161,11 +161,11 @@ fn only_static_config_changes_pods() {
     };
     let plain = template(json!({}));
     assert_eq!(plain, template(json!({ "log.retention.ms": 1000 })));
-    let restart = milena_crds::settings::BROKER_SETTINGS
+    let restart = milena_crds::configs::BROKER_SETTINGS
         .iter()
         .find(|setting| {
-            setting.update == milena_crds::settings::Update::Restart
-                && setting.effect == milena_crds::settings::Effect::Works
+            setting.update == milena_crds::configs::Update::Restart
+                && setting.effect == milena_crds::configs::Effect::Works
                 && setting.default.is_some()
         })
         .expect("some setting needs a restart");

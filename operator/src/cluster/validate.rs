@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 
 use milena_crds::cluster::{Upgrade, ZooKeeper};
-use milena_crds::listeners::{Listener, ListenerType};
-use milena_crds::names;
-use milena_crds::settings::{
+use milena_crds::configs::{
     check_broker_config, check_group_config, check_group_id, check_own_config, shown,
 };
+use milena_crds::listeners::{Listener, ListenerType};
+use milena_crds::names;
 use milena_crds::v1alpha1::{KafkaCluster, KafkaClusterSpec};
 use milena_reasons::Reason;
 

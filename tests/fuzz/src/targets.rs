@@ -62,7 +62,7 @@ pub const TARGETS: &[Target] = &[
         name: "ip_quotas",
         longest: 512,
         run: |input| {
-            _ = milena_crds::settings::connection_rates::parse(&String::from_utf8_lossy(input)).count()
+            _ = milena_crds::configs::connection_rates::parse(&String::from_utf8_lossy(input)).count()
         },
         seeds: || vec![b"*=1,192.0.2.1=20,::1=3".to_vec()],
     },

@@ -4,9 +4,14 @@ use std::{collections::BTreeMap, net::IpAddr};
 
 use kafka_protocol::{ResponseError, messages::alter_client_quotas_request::OpData};
 use milena_control::Refusal;
-use milena_crds::settings::connection_rates::{self, CONFIG, DEFAULT_ADDRESS};
+use milena_crds::configs::connection_rates::{self, CONFIG, DEFAULT_ADDRESS};
+use tokio::sync::Mutex;
 
 use crate::api::{Call, config_changes::apply_to_brokers, describe_client_quotas::CONNECTION_RATE};
+
+/// Serializes changes, because each one rewrites the whole config value, which the brokers of a standalone
+/// process share.
+static CHANGING: Mutex<()> = Mutex::const_new(());
 
 /// Changes the quota of an address, or the default if `address` is `None`.
 pub async fn alter(
@@ -24,7 +29,7 @@ pub async fn alter(
         [only] if &*only.key == CONNECTION_RATE => (!only.remove).then_some(only.value),
         _ => return invalid("The only quota of an IP address is connection_creation_rate"),
     };
-    let _turn = call.node.ip_quota_changes.lock().await;
+    let _turn = CHANGING.lock().await;
     // The config's own validation rejects a rate that is not a positive integer.
     apply_to_brokers(call, "", validate_only, |_| {
         let config = call.node.config();

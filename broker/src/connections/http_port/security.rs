@@ -16,7 +16,7 @@ use milena_node::{auth::Requester, node::Node};
 use parking_lot::Mutex;
 use tokio::time::{sleep, timeout};
 
-use crate::{broker::Broker, login::http::Shown};
+use crate::{authentication::http::Shown, broker::Broker};
 
 /// First byte of a TLS handshake. No HTTP method starts with it.
 const TLS_HANDSHAKE: u8 = 0x16;

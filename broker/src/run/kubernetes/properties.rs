@@ -1,6 +1,6 @@
 //! Parses `broker.properties`.
 
-use milena_crds::settings::Config;
+use milena_crds::configs::Config;
 use tracing::warn;
 
 /// Returns the entries of `text`. An invalid entry is skipped, so that it cannot keep the broker from starting.

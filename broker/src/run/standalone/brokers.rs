@@ -22,7 +22,7 @@ use crate::{
     broker::Broker,
     cli::Cli,
     disks::generation,
-    run::{Running, announce_schemas, legacy_throttles::LegacyThrottles, settings::StartupConfig},
+    run::{Running, announce_schemas, effective_config::StartupConfig, legacy_throttles::LegacyThrottles},
 };
 
 /// Registers all brokers, elects leaders, and starts serving clients.
@@ -94,7 +94,7 @@ impl InternalPort {
             return Ok(InternalPort { identity, listener: None, endpoint: None });
         }
         // Bind to port 0, so that the operating system picks a free port.
-        let listener = Listener::try_bind((Ipv4Addr::LOCALHOST, 0).into(), "--brokers").await?;
+        let listener = Listener::bind((Ipv4Addr::LOCALHOST, 0).into(), "--brokers").await?;
         let endpoint = Endpoint { port: listener.address().port(), key: key.public() };
         Ok(InternalPort { identity, listener: Some(listener), endpoint: Some(endpoint) })
     }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use milena_config::Values;
-use milena_crds::settings::Config;
+use milena_crds::configs::Config;
 use milena_standalone::Standalone;
 use tracing::warn;
 

@@ -10,7 +10,7 @@ use std::{
 use milena_auth::scram::ScramMechanism;
 use milena_crds::listeners::{AuthenticationType, HostPort, Listener, ListenerAuthentication, ListenerType};
 
-use crate::{cli::Cli, login::Mechanism};
+use crate::{authentication::Mechanism, cli::Cli};
 
 /// The parsed listener configuration.
 #[derive(Clone, Debug, Default, PartialEq)]

@@ -124,7 +124,7 @@ impl Listeners {
         for (listener, port) in self.all.iter().skip(1) {
             let address = self.kafka.addresses.get(&listener.name).copied().unwrap_or(usual);
             let address = (address, port.saturating_add(number)).into();
-            sockets.push(Socket::try_bind(address, "spec.listeners of the KafkaCluster").await?);
+            sockets.push(Socket::bind(address, "spec.listeners of the KafkaCluster").await?);
         }
         Ok(sockets)
     }

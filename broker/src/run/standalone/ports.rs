@@ -37,11 +37,11 @@ pub async fn bind_brokers(
     }
     if let Some(port) = served.as_ref().map(Listeners::first_port).filter(|port| *port != cli.listen.port()) {
         cli.listen.set_port(port);
-        lowest = Listener::try_bind(cli.listen, "spec.listeners of the KafkaCluster").await?;
+        lowest = Listener::bind(cli.listen, "spec.listeners of the KafkaCluster").await?;
     }
     let mut listeners = vec![vec![lowest]];
     for number in (0..).take(ids.len()).skip(1) {
-        listeners.push(vec![Listener::try_bind(address(cli, number)?, "--listen").await?]);
+        listeners.push(vec![Listener::bind(address(cli, number)?, "--listen").await?]);
     }
     if let Some(served) = served {
         for (number, ports) in (0..).zip(&mut listeners) {

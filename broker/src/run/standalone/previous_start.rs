@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use milena_control::{MetadataSource as _, cluster::ClusterImage};
-use milena_crds::settings::{Config, retention};
+use milena_crds::configs::{Config, retention};
 use tracing::warn;
 
 use super::data_dirs::ClusterData;

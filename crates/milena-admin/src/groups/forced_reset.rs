@@ -151,10 +151,7 @@ fn refusal(group: &str, cause: &str) -> Error {
 fn explain(group: &str, error: Error) -> Error {
     let is = |code| error.kafka().is_some_and(|error| error.is(code));
     if is(ResponseError::UnknownMemberId) || is(ResponseError::RebalanceInProgress) {
-        refusal(
-            group,
-            "its coordinator is in a mirror's source, or runs Apache Kafka or Milena 0.2.1 or earlier",
-        )
+        refusal(group, "its coordinator is in a mirror's source, or runs Apache Kafka")
     } else if is(ResponseError::InconsistentGroupProtocol) {
         refusal(group, "its members are not consumers")
     } else {

@@ -59,7 +59,7 @@ fn slow_open_ms(TopicConfig { log, tier, .. }: &TopicConfig, key: PartitionKey, 
 #[cfg(test)]
 mod tests {
     use milena_config::Values;
-    use milena_crds::settings::Config;
+    use milena_crds::configs::Config;
 
     use super::*;
 

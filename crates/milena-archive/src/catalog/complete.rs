@@ -200,7 +200,6 @@ async fn list(
 
 /// A restore point's summary, with the result of looking for its objects.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 pub struct CheckedSummary {
     /// The summary. It has no `sequence` if the restore point is incomplete.
     #[serde(flatten)]

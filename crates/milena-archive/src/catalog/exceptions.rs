@@ -21,7 +21,6 @@ use crate::{
 /// Why a restore point lacks records of a topic.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct Exception {
     /// The cause and its remedy.
     pub reason: String,

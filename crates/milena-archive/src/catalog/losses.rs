@@ -18,7 +18,6 @@ pub(super) const MAX_LISTED: usize = 100;
 /// Records that a partition has lost, and that a restore point still has.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct LostRecords {
     /// The topic's name.
     pub topic: String,

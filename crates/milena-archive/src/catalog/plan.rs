@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use milena_crds::settings::{
+use milena_crds::configs::{
     Config, TOPIC_SETTINGS, Update, broker_setting, check_broker, check_topic, effective, topic_setting,
 };
 

@@ -15,7 +15,6 @@ use crate::{
 
 /// How far the bucket's copies of a partition reach.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct BucketEnds {
     /// The end of the tiered segments, if there are any.
     pub segments: Option<HistoryEnd>,

@@ -8,7 +8,6 @@ use crate::manifest::{Manifest, Segment};
 
 /// A deletion that a partition's restored records are spared from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct RestoreHold {
     /// What would delete the records: `compaction`, or the key of a retention config.
     pub deletion: &'static str,

@@ -10,7 +10,6 @@ use crate::manifest::Manifest;
 /// The end of one copy of a partition's records. The greater end belongs to the more complete history, as in
 /// an election after a power failure (safety rule 8).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct HistoryEnd {
     /// Leader epoch of the last record, or -1 if there is none.
     pub last_epoch: i32,

@@ -18,9 +18,9 @@ use milena_control::{
     cluster::{BrokerInfo, ClusterImage, Features, Settings, Topic},
 };
 use milena_crds::{
+    configs::Config,
     partition::{Generation, PartitionState},
     rollback::Revision,
-    settings::Config,
     topic::MAX_PARTITIONS,
     user::Authorization,
 };

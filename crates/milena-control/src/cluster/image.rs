@@ -7,11 +7,11 @@ use imbl::{HashMap, HashSet, OrdMap, ordmap::DiffItem};
 use milena_cluster_protocol::{Endpoint, PublicKey};
 use milena_crds::{
     KafkaClusterSpec,
+    configs::{Config, cluster_defaults},
     deleted::DeletedTopic,
     mirror::MirrorPlans,
     names,
     partition::{Offline, PartitionKey, PartitionState, RemoteState},
-    settings::{Config, cluster_defaults},
 };
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;

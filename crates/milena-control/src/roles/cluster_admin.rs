@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use futures::future::BoxFuture;
 use milena_crds::{
-    KafkaMirror, KafkaUserSpec, elections::ElectionRequest, mirror::Serving, moves::Moves, names,
-    settings::Config,
+    KafkaMirror, KafkaUserSpec, configs::Config, elections::ElectionRequest, mirror::Serving, moves::Moves,
+    names,
 };
 use uuid::Uuid;
 

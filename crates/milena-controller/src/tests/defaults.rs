@@ -1,6 +1,6 @@
 //! Topics that use the cluster's default replication factor.
 
-use milena_crds::settings::cluster_defaults;
+use milena_crds::configs::cluster_defaults;
 use milena_crds::{ConfigValue, KafkaTopicSpec};
 
 use super::World;

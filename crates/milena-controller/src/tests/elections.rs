@@ -1,11 +1,11 @@
 //! Requested, unclean and automatic preferred leader elections.
 
 use k8s_openapi::jiff::SignedDuration;
+use milena_crds::configs::retention::UNCLEAN_ELECTION;
 use milena_crds::elections::{ElectionRequest, ElectionType};
 use milena_crds::names;
 use milena_crds::partition::{Offline, PartitionKey, PartitionState};
 use milena_crds::rollback::{CLUSTER, RollbackReport};
-use milena_crds::settings::retention::UNCLEAN_ELECTION;
 
 use super::World;
 use crate::{Broker, Liveness};

@@ -1,10 +1,10 @@
 //! The choice among replicas that are not known to have every committed record (safety rule 8).
 
 use milena_cluster_protocol::log_ends::{self, Deletion, History, PartitionRequest};
+use milena_crds::configs::retention::UNCLEAN_ELECTION;
 use milena_crds::elections::{ElectionRequest, ElectionType};
 use milena_crds::names;
 use milena_crds::partition::Report;
-use milena_crds::settings::retention::UNCLEAN_ELECTION;
 use milena_reasons::Reason;
 
 use super::World;

@@ -1,6 +1,6 @@
 //! Converts randomly corrupted files. Nothing may panic, and the output must deserialize as Milena resources.
 
-use milena_crds::{KafkaCluster, KafkaConnect, KafkaConnector, KafkaMirror, KafkaTopic, KafkaUser, settings};
+use milena_crds::{KafkaCluster, KafkaConnect, KafkaConnector, KafkaMirror, KafkaTopic, KafkaUser, configs};
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
 
 use super::*;
@@ -86,8 +86,8 @@ fn check(object: Value) -> Result<(), String> {
         serde_json::from_value(object).map_err(|error| error.to_string())
     }
     let settings = match object["kind"].as_str().unwrap() {
-        "KafkaCluster" => settings::check_broker_config(&read::<KafkaCluster>(object)?.spec.config),
-        "KafkaTopic" => settings::check_topic_config(&read::<KafkaTopic>(object)?.spec.config),
+        "KafkaCluster" => configs::check_broker_config(&read::<KafkaCluster>(object)?.spec.config),
+        "KafkaTopic" => configs::check_topic_config(&read::<KafkaTopic>(object)?.spec.config),
         "KafkaUser" => return read::<KafkaUser>(object).map(drop),
         "KafkaConnect" => return read::<KafkaConnect>(object).map(drop),
         "KafkaConnector" => return read::<KafkaConnector>(object).map(drop),

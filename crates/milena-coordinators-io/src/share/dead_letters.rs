@@ -20,7 +20,7 @@ use kafka_protocol::{
 use milena_config::TopicConfig;
 use milena_control::{Refusal, Scope, cluster::Topic};
 use milena_coordinators::share_partition::Cause;
-use milena_crds::settings::Config;
+use milena_crds::configs::Config;
 use milena_node::topics::{self, TopicRequest};
 use milena_records::{Batch, BatchBuilder, HEADER_LEN, Header};
 use milena_replicas::{Acks, Append, PartitionError, ProduceVersion, Reach, clock};

@@ -18,8 +18,8 @@ use milena_coordinators::{
 };
 use milena_coordinators_io::log_ends;
 use milena_crds::{
+    configs::check_group,
     mirror::{Blocker, MirrorIssue},
-    settings::check_group,
 };
 use milena_mirror::{
     coordinators::{ShareFollower, StartOffsets, TopicPartition},

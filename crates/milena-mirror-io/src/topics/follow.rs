@@ -16,10 +16,10 @@ use milena_control::{
     cluster::{ClusterImage, Topic},
 };
 use milena_crds::{
+    configs::Config,
     deleted::kept_for,
     mirror::{MirrorFindings, MirrorIssue, MirrorPlan, Phase},
     moves::Moves,
-    settings::Config,
 };
 use milena_mirror::topics::{
     Difference, Listing, SourceTopic, belongs_to, blocking_trouble,

@@ -19,8 +19,8 @@ use milena_control::{
     cluster::{ClusterImage, Topic},
 };
 use milena_crds::{
+    configs::Config,
     mirror::{MirrorPlan, Phase},
-    settings::Config,
 };
 use milena_mirror::topics::{Listing, check_source, compare_listed, selects_topic};
 use milena_node::{node::Node, topics};

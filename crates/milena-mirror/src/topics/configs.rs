@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use kafka_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use milena_control::ConfigChanges;
-use milena_crds::settings::{Config, Setting, effective, topic_setting};
+use milena_crds::configs::{Config, Setting, effective, topic_setting};
 
 const MIN_IN_SYNC: &str = "min.insync.replicas";
 /// The DescribeConfigs config source of a topic-level override.

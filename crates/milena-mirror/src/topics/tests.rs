@@ -15,9 +15,9 @@ use milena_control::{
 };
 use milena_crds::{
     KafkaUser,
+    configs::Config,
     mirror::Patterns,
     partition::PartitionState,
-    settings::Config,
     user::{Quotas, SharedQuotas},
 };
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng};

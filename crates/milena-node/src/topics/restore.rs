@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use kafka_protocol::ResponseError;
 use milena_control::{NewTopic, Refusal, TopicRestore, cluster::Topic};
-use milena_crds::{names, settings::Config};
+use milena_crds::{configs::Config, names};
 use uuid::Uuid;
 
 use super::{TopicRequest, check_free};

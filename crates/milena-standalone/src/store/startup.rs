@@ -1,6 +1,6 @@
 //! What the stored objects say about the flags of earlier starts.
 
-use milena_crds::settings::{Config, retention};
+use milena_crds::configs::{Config, retention};
 use tracing::warn;
 
 use super::{CLUSTERS, Store};

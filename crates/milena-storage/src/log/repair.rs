@@ -82,7 +82,6 @@ pub trait RepairSource {
 
 /// New segment files that are written but not installed yet. Dropping it removes them.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Repair {
     plan: Plan,
     replacements: Vec<Replacement>,

@@ -20,7 +20,6 @@ use crate::{
 
 /// The verification state of a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct SegmentStatus {
     /// Base offset of the segment.
     pub base_offset: i64,
@@ -39,7 +38,6 @@ pub struct SegmentStatus {
 
 /// What a verification has newly found.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Findings {
     /// Whether records are damaged.
     pub damaged_records: bool,
@@ -49,7 +47,6 @@ pub struct Findings {
 
 /// The result of reading a segment.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Verification {
     segment: Arc<Segment>,
     is_sealed: bool,

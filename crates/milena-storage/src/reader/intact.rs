@@ -17,7 +17,6 @@ const CHUNK_BYTES: u64 = 1 << 20;
 
 /// The first part of a requested range of offsets, as one copy of a partition has it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Chunk {
     /// All batches of the part, or `None` if this copy lacks them. Empty if compaction has removed them.
     pub batches: Option<Bytes>,

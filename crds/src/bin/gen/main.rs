@@ -11,13 +11,13 @@ use std::{
     process::ExitCode,
 };
 
-use milena_crds::{rules, settings};
+use milena_crds::{configs, rules};
 
 /// Returns the path and content of each generated file. The chart has its own CRD copies because Helm cannot
 /// read outside it.
 fn generated() -> Result<Vec<(PathBuf, String)>, Box<dyn Error>> {
     let crds = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let mut files = vec![(crds.join("../docs/reference/configuration.md"), settings::settings_page())];
+    let mut files = vec![(crds.join("../docs/reference/configuration.md"), configs::settings_page())];
     let mut values = Vec::new();
     for definition in rules::definitions() {
         let name = format!("{}.yaml", definition.spec.names.plural);

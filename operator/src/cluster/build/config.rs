@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use k8s_openapi::api::core::v1::ConfigMap;
+use milena_crds::configs::{Config, Effect, Update, broker_setting};
 use milena_crds::names;
-use milena_crds::settings::{Config, Effect, Update, broker_setting};
 
 use super::metadata;
 use crate::cluster::rollout_record::RECORD;
@@ -93,7 +93,7 @@ mod tests {
         assert_eq!(restart_settings(all), "offsets.topic.num.partitions=50\n");
         assert!(needs_restart("no.such.setting"));
         let restart =
-            milena_crds::settings::BROKER_SETTINGS.iter().filter(|setting| needs_restart(setting.name));
+            milena_crds::configs::BROKER_SETTINGS.iter().filter(|setting| needs_restart(setting.name));
         assert!(restart.count() > 0);
     }
 

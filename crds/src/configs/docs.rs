@@ -11,7 +11,7 @@ use crate::partition::MAX_REPLICAS;
 use crate::topic::MAX_PARTITIONS;
 
 const HEAD: &str = "\
-<!-- Generated from crds/src/settings by `cargo run -p milena-crds --bin gen`. -->
+<!-- Generated from crds/src/configs by `cargo run -p milena-crds --bin gen`. -->
 
 # Configuration
 

@@ -8,7 +8,7 @@ use std::{
 
 use milena_config::{BrokerConfig, Layers, Values};
 use milena_control::cluster::ClusterImage;
-use milena_crds::settings::{Config, Effect, Update, broker_setting, check_group, retention, shown};
+use milena_crds::configs::{Config, Effect, Update, broker_setting, check_group, retention, shown};
 use milena_node::node::Node;
 use tokio::sync::watch;
 use tracing::{info, warn};

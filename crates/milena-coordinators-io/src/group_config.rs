@@ -6,7 +6,7 @@ use milena_config::{BrokerConfig, ConsumerGroupConfig, ShareGroupConfig, Streams
 use milena_coordinators::groups::{
     Config, Migration, Timeouts, consumer::assignor::Assignor, share, streams,
 };
-use milena_crds::settings;
+use milena_crds::configs;
 
 /// Returns the group coordinator's config.
 pub fn of(config: &BrokerConfig) -> Config {
@@ -49,7 +49,7 @@ pub fn of(config: &BrokerConfig) -> Config {
 }
 
 fn streams_settings(config: &BrokerConfig) -> streams::Config {
-    let resolve = |own: &settings::Config| {
+    let resolve = |own: &configs::Config| {
         let group = StreamsGroupConfig::resolve(config, own);
         streams::GroupConfig {
             session_timeout_ms: group.session_timeout_ms,
@@ -63,17 +63,17 @@ fn streams_settings(config: &BrokerConfig) -> streams::Config {
             rack_tags: group.rack_aware_assignment_tags,
         }
     };
-    let has_own = |own: &settings::Config| own.keys().any(|name| name.starts_with("streams."));
+    let has_own = |own: &configs::Config| own.keys().any(|name| name.starts_with("streams."));
     let groups = config.layers.groups.iter().filter(|(_, own)| has_own(own));
     streams::Config {
         max_size: config.group_streams_max_size,
         keeps_descriptions: !config.streams_description_plugin.is_empty(),
-        defaults: resolve(&settings::Config::new()),
+        defaults: resolve(&configs::Config::new()),
         by_group: groups.map(|(id, own)| (id.clone(), resolve(own))).collect(),
     }
 }
 
-fn timeouts(own: &settings::Config, config: &BrokerConfig) -> Timeouts {
+fn timeouts(own: &configs::Config, config: &BrokerConfig) -> Timeouts {
     let group = ConsumerGroupConfig::resolve(config, own);
     Timeouts {
         session_ms: group.session_timeout_ms,
@@ -83,7 +83,7 @@ fn timeouts(own: &settings::Config, config: &BrokerConfig) -> Timeouts {
 }
 
 fn share_settings(config: &BrokerConfig) -> share::Config {
-    let timeouts = |own: &settings::Config| {
+    let timeouts = |own: &configs::Config| {
         let group = ShareGroupConfig::resolve(config, own);
         Timeouts {
             session_ms: group.session_timeout_ms,
@@ -94,7 +94,7 @@ fn share_settings(config: &BrokerConfig) -> share::Config {
     let groups =
         config.layers.groups.iter().filter(|(_, own)| own.keys().any(|name| name.starts_with("share.")));
     share::Config {
-        timeouts: timeouts(&settings::Config::new()),
+        timeouts: timeouts(&configs::Config::new()),
         timeouts_by_group: groups.map(|(id, own)| (id.clone(), timeouts(own))).collect(),
         max_size: config.group_share_max_size,
         initialize_retry_ms: config.group_share_initialize_retry_ms,

@@ -14,8 +14,8 @@ use tokio::{
 
 use crate::{
     api,
+    authentication::{Login, silent, token_endpoint},
     broker::Broker,
-    login::{Login, silent, token_endpoint},
 };
 
 /// Time for which a client may be silent while more than `milena.login.max.connections` are authenticating.

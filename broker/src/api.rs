@@ -101,11 +101,12 @@ mod txn_offset_commit;
 mod update_features;
 mod write_txn_markers;
 
-pub use classes::may_be_large;
+pub(crate) use classes::may_be_large;
 pub(crate) use classes::{response_budget, work_of};
 pub(crate) use produce::{IngressLink, IngressRequest, SequenceGaps};
 pub use produce::{Outcomes, ProduceCall};
-pub use table::{TABLE, names};
+pub use table::TABLE;
+pub(crate) use table::names;
 
 use table::Row;
 
@@ -175,7 +176,7 @@ pub enum CallError {
 pub type CallResult = Result<ResponseFrame, CallError>;
 
 /// Handles a request of any API except Produce.
-pub fn answer(
+pub(crate) fn answer(
     broker: &Broker,
     requester: &Arc<Requester>,
     mut frame: Bytes,
@@ -200,7 +201,7 @@ pub fn answer(
 ///
 /// # Errors
 /// Fails if the connection must be closed, for example because the request is malformed.
-pub fn begin_produce(
+pub(crate) fn begin_produce(
     node: &Arc<Node>,
     requester: &Arc<Requester>,
     mut frame: Bytes,
@@ -325,7 +326,7 @@ impl Call {
 
 /// Returns whether a frame is a Produce request. Produce has its own code path ([`begin_produce`]), which
 /// appends the records first and lets the caller await the response later.
-pub fn is_produce(frame: &[u8]) -> bool {
+pub(crate) fn is_produce(frame: &[u8]) -> bool {
     frame.starts_with(&(ApiKey::Produce as i16).to_be_bytes())
 }
 

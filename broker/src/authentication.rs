@@ -6,7 +6,7 @@ mod https;
 mod issuer;
 mod passwords;
 mod reviews;
-pub mod token_endpoint;
+pub(crate) mod token_endpoint;
 mod tokens;
 
 use std::{
@@ -72,7 +72,7 @@ pub struct Logins {
 
 impl Logins {
     /// Creates the authentication state that all connections of a broker share.
-    pub fn new(node: Arc<Node>) -> Logins {
+    pub(crate) fn new(node: Arc<Node>) -> Logins {
         Logins {
             node,
             pending: PendingConnections::default(),
@@ -89,18 +89,18 @@ impl Logins {
     }
 
     /// Returns the memory budget for unauthenticated clients.
-    pub fn memory(&self) -> &Limits {
+    pub(crate) fn memory(&self) -> &Limits {
         &self.memory
     }
 
     /// Records a successful authentication in the metrics and the audit log.
-    pub fn admit(&self, peer: &Peer, mechanism: &str) {
+    pub(crate) fn admit(&self, peer: &Peer, mechanism: &str) {
         self.node.metrics.successful_logins.inc();
         self.node.trail.logged_in(&peer.principal.load(), peer.remote, &peer.listener.name, mechanism);
     }
 
     /// Records a failed authentication in the metrics and the audit log.
-    pub fn refuse(&self, peer: &Peer, mechanism: &str, reason: &Denied) {
+    pub(crate) fn refuse(&self, peer: &Peer, mechanism: &str, reason: &Denied) {
         self.node.metrics.failed_logins.inc();
         self.node.trail.login_refused(reason, peer.remote, &peer.listener.name, mechanism);
     }
@@ -132,7 +132,7 @@ pub enum Mechanism {
 
 impl Mechanism {
     /// Returns the SASL name.
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Mechanism::Plain => "PLAIN",
             Mechanism::Scram(scram) => scram.name(),
@@ -141,7 +141,7 @@ impl Mechanism {
     }
 
     /// Returns the password mechanism with this name, ignoring case.
-    pub fn of_passwords(name: &str) -> Option<Mechanism> {
+    pub(crate) fn of_passwords(name: &str) -> Option<Mechanism> {
         let mut all = ScramMechanism::ALL.into_iter().map(Mechanism::Scram).chain([Mechanism::Plain]);
         all.find(|known| known.name().eq_ignore_ascii_case(name))
     }
@@ -203,7 +203,7 @@ impl Login {
     ///
     /// # Errors
     /// The certificate does not map to a principal.
-    pub fn begin(logins: &Logins, peer: &Peer) -> Result<Login, Denied> {
+    pub(crate) fn begin(logins: &Logins, peer: &Peer) -> Result<Login, Denied> {
         let listener = peer.listener.clone();
         let authentication = listener.authentication.as_ref();
         let mechanism = authentication.and_then(Mechanism::of);
@@ -225,36 +225,36 @@ impl Login {
     }
 
     /// Returns whether authentication is still in progress.
-    pub fn is_pending(&self) -> bool {
+    pub(crate) fn is_pending(&self) -> bool {
         !matches!(self.stage, Stage::Done)
     }
 
     /// Returns whether the request is ApiVersions, which is allowed before authentication.
-    pub fn lets_through(&self, frame: &[u8]) -> bool {
+    pub(crate) fn lets_through(&self, frame: &[u8]) -> bool {
         matches!(self.stage, Stage::Greeting)
             && frame.starts_with(&(ApiKey::ApiVersions as i16).to_be_bytes())
     }
 
     /// Returns whether the request is a SaslHandshake that starts re-authentication (KIP-368). That is
     /// allowed only if the session has an expiry time, and at most once per `MIN_REAUTH_INTERVAL`.
-    pub fn begins_again(&self, frame: &[u8]) -> bool {
+    pub(crate) fn begins_again(&self, frame: &[u8]) -> bool {
         self.ends.is_some()
             && frame.starts_with(&(ApiKey::SaslHandshake as i16).to_be_bytes())
             && self.begun_again.is_none_or(|begun| begun.elapsed() >= MIN_REAUTH_INTERVAL)
     }
 
     /// Returns whether the session has expired.
-    pub fn has_ended(&self) -> bool {
+    pub(crate) fn has_ended(&self) -> bool {
         self.ends.is_some_and(|ends| Instant::now() >= ends)
     }
 
     /// Returns whether the connection's SASL mechanism is OAUTHBEARER.
-    pub fn takes_tokens(&self) -> bool {
+    pub(crate) fn takes_tokens(&self) -> bool {
         self.mechanism == Some(Mechanism::OAuthBearer)
     }
 
     /// Returns the mechanism's name, or `TLS` without SASL.
-    pub fn mechanism(&self) -> &'static str {
+    pub(crate) fn mechanism(&self) -> &'static str {
         self.mechanism.map_or("TLS", Mechanism::name)
     }
 
@@ -262,7 +262,7 @@ impl Login {
     ///
     /// # Errors
     /// Authentication failed, and the connection must be closed.
-    pub async fn answer(
+    pub(crate) async fn answer(
         &mut self,
         logins: &Arc<Logins>,
         peer: &Arc<Peer>,

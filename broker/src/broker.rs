@@ -58,7 +58,7 @@ pub struct Broker {
 
 impl Broker {
     /// Creates a broker that hosts no replicas yet. `apis` lists API keys and names for the request metrics.
-    pub fn new(
+    pub(crate) fn new(
         id: i32,
         advertised: Advertised,
         config: Arc<BrokerConfig>,
@@ -100,7 +100,7 @@ impl Broker {
     }
 
     /// Returns all metrics in the Prometheus text format.
-    pub fn metrics_text(&self) -> String {
+    pub(crate) fn metrics_text(&self) -> String {
         self.lags.refresh(&self.coordinators);
         self.queues.refresh_metrics();
         let (metrics, view) = (&self.node.metrics, self.node.view());

@@ -223,7 +223,7 @@ impl Cli {
     /// Moves `broker.rack` from `config` to `racks`. It is one rack for all brokers, or a comma-separated
     /// rack for each.
     #[must_use]
-    pub fn with_racks(mut self) -> Cli {
+    pub(crate) fn with_racks(mut self) -> Cli {
         if let Some((_, value)) = self.config.iter().rfind(|(key, _)| key == "broker.rack") {
             self.racks = value.split(',').map(|rack| rack.trim().to_owned()).collect();
         }
@@ -245,14 +245,14 @@ impl Cli {
     }
 
     /// Removes a key from `config` and returns its last value.
-    pub fn take_setting(&mut self, name: &str) -> Option<String> {
+    pub(crate) fn take_setting(&mut self, name: &str) -> Option<String> {
         let given = self.config.iter().rfind(|(key, _)| key == name).map(|(_, value)| value.clone());
         self.config.retain(|(key, _)| key != name);
         given
     }
 
     /// Returns the rack of the broker with this index in the process, if any.
-    pub fn rack(&self, number: i32) -> Option<&str> {
+    pub(crate) fn rack(&self, number: i32) -> Option<&str> {
         let rack = match self.racks.as_slice() {
             [all] => Some(all),
             each => usize::try_from(number).ok().and_then(|number| each.get(number)),

@@ -15,16 +15,16 @@ mod ports;
 mod rates;
 mod rest;
 mod schemas;
-pub mod uploads;
+pub(crate) mod uploads;
 
 use std::io;
 
 use tokio::sync::watch;
 
-pub use internal_port::serve_internal_port;
-pub use ports::serve_clients;
-pub use rest::serve_rest;
-pub use schemas::serve_schemas;
+pub(crate) use internal_port::serve_internal_port;
+pub(crate) use ports::serve_clients;
+pub(crate) use rest::serve_rest;
+pub(crate) use schemas::serve_schemas;
 
 /// Completes when the broker must stop.
 async fn stopped(stop: &mut watch::Receiver<bool>) {

@@ -31,14 +31,14 @@ const TRAFFIC_TIMEOUT: Duration = Duration::from_secs(1);
 const MAX_TRAFFIC_BYTES: usize = 64 * 1024;
 
 /// The web console's access to the brokers of this process. It implements the console's [`Host`] trait.
-pub struct ConsoleHost {
+pub(crate) struct ConsoleHost {
     process: Arc<dyn BrokerProcess>,
     recorder: Arc<Recorder>,
 }
 
 impl ConsoleHost {
     /// Creates the console for these brokers.
-    pub fn console(process: Arc<dyn BrokerProcess>, recorder: Arc<Recorder>) -> Console {
+    pub(crate) fn console(process: Arc<dyn BrokerProcess>, recorder: Arc<Recorder>) -> Console {
         Console::new(Arc::new(ConsoleHost { process, recorder }))
     }
 }

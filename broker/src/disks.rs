@@ -14,11 +14,10 @@ mod removals;
 mod soft_deleted;
 mod timestamps;
 
-pub use manager::Manager;
-pub use milena_node::{node::generation, retention::cleaner_limits};
-pub use moves::{Move, Moves};
-pub use orphans::unserved;
-pub use soft_deleted::sizes as sizes_of_deleted;
+pub(crate) use manager::Manager;
+pub(crate) use milena_node::node::generation;
+pub(crate) use moves::{Move, Moves};
+pub(crate) use orphans::unserved;
 pub(crate) use soft_deleted::sizes_of_restorable;
 
 #[cfg(test)]

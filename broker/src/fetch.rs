@@ -15,9 +15,11 @@ mod nearby;
 mod previous;
 mod session;
 
-pub use backlog::Backlog;
-pub use cache::{CacheLimits, CachedSession, SessionCache, next_epoch};
-pub use entry::{EmptyBatches, FetchParams, PartitionParams, SentOffsets, TopicKey};
-pub use nearby::Nearby;
-pub use previous::PreviousFetch;
-pub use session::{PartitionResponse, Session};
+pub(crate) use backlog::Backlog;
+pub(crate) use cache::next_epoch;
+pub(crate) use cache::{CacheLimits, CachedSession, SessionCache};
+pub(crate) use entry::SentOffsets;
+pub(crate) use entry::{EmptyBatches, FetchParams, PartitionParams, TopicKey};
+pub(crate) use nearby::Nearby;
+pub(crate) use previous::PreviousFetch;
+pub(crate) use session::{PartitionResponse, Session};

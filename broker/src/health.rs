@@ -15,18 +15,19 @@ use std::{
 
 use milena_coordinators_io::describe_hanging;
 use milena_crds::mirror::Phase;
+use milena_isolation::aside;
 use milena_node::{memory::ClientState, node::Node};
 use milena_peers::Peers;
 use milena_reasons::{
     AnyReason, BrokerCondition, Reason, Relayed,
     condition_type::{ACCEPTED, LOAD, MEMORY, RESTORED, TRANSACTIONS},
 };
-use milena_replicas::{Partition, View, stalls::aside};
+use milena_replicas::{Partition, View};
 use milena_replication::PeerHealth;
 
-pub use elections::elections;
-pub use holds::holds;
-pub use metrics::HealthMetrics;
+pub(crate) use elections::elections;
+pub(crate) use holds::holds;
+pub(crate) use metrics::HealthMetrics;
 
 /// Time for which writes must have waited for a replica before they count as blocked, in milliseconds.
 const MAX_REPLICA_WAIT_MS: i64 = 5_000;
@@ -112,7 +113,7 @@ struct Blocked {
 }
 
 /// Returns the conditions that affect writes and failover, root causes first.
-pub fn conditions(peers: &Peers) -> Vec<BrokerCondition> {
+pub(crate) fn conditions(peers: &Peers) -> Vec<BrokerCondition> {
     let (node, mut conditions) = (&peers.node, Vec::new());
     let mut add = |kind: &str, reason: &dyn AnyReason, message: String| {
         conditions.push(BrokerCondition {

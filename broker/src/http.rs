@@ -40,7 +40,7 @@ struct Site {
 }
 
 /// Serves `/livez`, `/readyz`, `/metrics` and the web console for the life of the process.
-pub async fn serve(listener: Listener, process: Arc<dyn BrokerProcess>) {
+pub(crate) async fn serve(listener: Listener, process: Arc<dyn BrokerProcess>) {
     let traffic = Recorder::start(process.clone());
     let console = ConsoleHost::console(process.clone(), traffic.clone());
     let site = Arc::new(Site {

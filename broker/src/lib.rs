@@ -21,12 +21,12 @@ mod broker;
 pub mod cli;
 mod connections;
 mod console;
-pub mod disks;
+mod disks;
 mod fetch;
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
 mod health;
-pub mod http;
+mod http;
 mod local_client;
 pub mod logging;
 mod process;

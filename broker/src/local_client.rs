@@ -21,7 +21,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
 /// Returns the listener for a user with these credentials, or for an anonymous user.
-pub fn choose<'a>(
+pub(crate) fn choose<'a>(
     listeners: &'a [ServedListener],
     credentials: Option<&Credentials>,
 ) -> Result<&'a ServedListener, LogIn> {
@@ -36,7 +36,7 @@ pub fn choose<'a>(
 }
 
 /// Returns the SASL configuration for a listener, or `None` if it does not accept this kind of credentials.
-pub fn sasl_for(listener: &ServedListener, credentials: &Credentials) -> Option<Sasl> {
+pub(crate) fn sasl_for(listener: &ServedListener, credentials: &Credentials) -> Option<Sasl> {
     use AuthenticationType::{OAuth, Plain, ScramSha256, ScramSha512, ServiceAccount};
     match (listener.authentication.as_ref()?.kind, credentials.clone()) {
         (ServiceAccount | OAuth, Credentials::Token(token)) => Some(Sasl::Token(token)),
@@ -49,7 +49,7 @@ pub fn sasl_for(listener: &ServedListener, credentials: &Credentials) -> Option<
 }
 
 /// Returns the kinds of credentials that these listeners accept.
-pub fn login_ways(listeners: &[ServedListener]) -> LoginWays {
+pub(crate) fn login_ways(listeners: &[ServedListener]) -> LoginWays {
     let take = |credentials| listeners.iter().any(|listener| sasl_for(listener, &credentials).is_some());
     LoginWays {
         token: take(Credentials::Token(String::new())),
@@ -58,7 +58,7 @@ pub fn login_ways(listeners: &[ServedListener]) -> LoginWays {
 }
 
 /// Connects to one listener of this cluster. With TLS, it pins this broker's certificate, which all brokers share.
-pub struct SameCluster {
+pub(crate) struct SameCluster {
     /// The broker whose certificate is pinned. The reference is weak, because the broker may stop while a
     /// console session is open.
     broker: Weak<Node>,
@@ -69,7 +69,7 @@ pub struct SameCluster {
 }
 
 impl SameCluster {
-    pub fn new(broker: &Arc<Node>, listener: &ServedListener) -> SameCluster {
+    pub(crate) fn new(broker: &Arc<Node>, listener: &ServedListener) -> SameCluster {
         SameCluster {
             broker: Arc::downgrade(broker),
             listener: listener.name.clone(),
@@ -128,7 +128,7 @@ impl Dial for SameCluster {
 
 /// Returns this broker's client address. In a pod it is the pod IP, because a loopback client would be
 /// treated as a port-forward and redirected to localhost ports.
-pub fn own_address(broker: &Node, port: Option<u16>) -> Option<String> {
+pub(crate) fn own_address(broker: &Node, port: Option<u16>) -> Option<String> {
     let view = broker.view();
     let info = view.image.brokers.get(&broker.id)?;
     let port = port.unwrap_or(info.port);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use milena_node::node::Node;
 
 /// A process with one or more brokers.
-pub trait BrokerProcess: Send + Sync + 'static {
+pub(crate) trait BrokerProcess: Send + Sync + 'static {
     /// Returns the reason why the process is not ready, or `None` if it is ready.
     fn not_ready(&self) -> Option<String>;
     /// Returns all metrics in the Prometheus text format.

@@ -21,7 +21,7 @@ use milena_replicas::View;
 ///
 /// # Errors
 /// The control plane rejected the whole request, or it timed out (REQUEST_TIMED_OUT).
-pub async fn reassign(
+pub(crate) async fn reassign(
     node: &Node,
     name: &str,
     requested: BTreeMap<i32, Option<Vec<i32>>>,

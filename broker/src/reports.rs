@@ -32,7 +32,7 @@ use crate::{
 };
 
 /// Returns the encoded response to a query from the operator.
-pub fn respond(broker: &Broker, question: &Request) -> Vec<u8> {
+pub(crate) fn respond(broker: &Broker, question: &Request) -> Vec<u8> {
     let (node, id) = (&broker.node, broker.node.id);
     match question {
         Request::LogEnds(question) => log_ends(node, question.partitions.clone()).encode(),
@@ -51,7 +51,7 @@ pub fn respond(broker: &Broker, question: &Request) -> Vec<u8> {
 }
 
 /// Returns this broker's report for each mirror.
-pub fn mirror_reports(broker: &Broker) -> Vec<MirrorReport> {
+pub(crate) fn mirror_reports(broker: &Broker) -> Vec<MirrorReport> {
     let (mut reports, view) = (broker.mirrors.reports(), broker.node.view());
     for report in &mut reports {
         let plan = view.image.mirrors.get(&report.name);
@@ -71,7 +71,7 @@ pub fn mirror_reports(broker: &Broker) -> Vec<MirrorReport> {
 /// A partition is reported only if its log is open on this broker, it has no leader, and this broker has seen
 /// the requested leader epoch or a later one. After reporting, the replica rejects all leader epochs up to
 /// the requested epoch.
-pub fn log_ends(
+pub(crate) fn log_ends(
     node: &Node,
     requested: impl IntoIterator<Item = (PartitionKey, log_ends::PartitionRequest)>,
 ) -> log_ends::Response {

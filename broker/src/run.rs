@@ -112,7 +112,7 @@ pub struct Running {
 impl Running {
     /// Opens the logs in the metadata image, then serves clients on `listeners`, and brokers and the operator
     /// on `internal`.
-    pub async fn start(
+    pub(crate) async fn start(
         broker: Arc<Broker>,
         started: StartupConfig,
         listeners: Vec<Listener>,
@@ -161,7 +161,7 @@ impl Running {
     }
 
     /// Returns the broker.
-    pub fn broker(&self) -> &Arc<Broker> {
+    pub(crate) fn broker(&self) -> &Arc<Broker> {
         &self.broker
     }
 
@@ -171,7 +171,7 @@ impl Running {
     /// The broker then keeps redirecting clients to the new leaders for a short time. Otherwise a client
     /// would only see a closed connection, and would ask another broker for metadata. That Metadata response
     /// omits the stopped broker, which makes librdkafka forget the new leaders.
-    pub async fn hand_over(&self, request_handover: impl FnOnce()) {
+    pub(crate) async fn hand_over(&self, request_handover: impl FnOnce()) {
         let can_move = || {
             let view = self.broker.node.view();
             view.hosted.replicas().any(|replica| replica.is_leader() && replica.state().isr.len() > 1)
@@ -198,7 +198,7 @@ impl Running {
     }
 
     /// Finishes in-flight requests, flushes all logs and marks the shutdown as clean.
-    pub async fn stop(self) {
+    pub(crate) async fn stop(self) {
         let begun = Instant::now();
         self.stop.send_replace(true);
         let abort = self.server.abort_handle();

@@ -14,6 +14,7 @@ use std::{
 
 use milena_archive_io::Archiver;
 use milena_cluster_protocol::schemas::{Request as SchemaRequest, Response as SchemaResponse};
+use milena_isolation::{aside, watched};
 use milena_node::{
     auth::Requester,
     memory::MemoryError,
@@ -21,7 +22,6 @@ use milena_node::{
 };
 use milena_peers::Peers;
 use milena_registry::{Error, Method, Outcome, Progress, Reply, Request, Rights};
-use milena_replicas::stalls::{aside, watched};
 use prometheus_client::metrics::{counter::Counter, family::Family, gauge::Gauge};
 use tokio::{
     sync::{Mutex, MutexGuard},
@@ -29,7 +29,7 @@ use tokio::{
 };
 
 use reader::Reader;
-pub use validation::{Freshness, check_records};
+pub(crate) use validation::{Freshness, check_records};
 
 /// Maximum time that a registry request waits for `_schemas` to have a leader that responds.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
@@ -65,21 +65,21 @@ fn evaluate(
 }
 
 /// Returns the registry's port if it is available to clients of this Kafka listener.
-pub fn port(node: &Node, kafka_listener: &str) -> Option<u16> {
+pub(crate) fn port(node: &Node, kafka_listener: &str) -> Option<u16> {
     let (port, only) = node.schemas.port.get()?;
     only.as_ref().is_none_or(|only| only == kafka_listener).then_some(*port)
 }
 
 /// Metrics of the registry.
 #[derive(Default)]
-pub struct SchemaMetrics {
+pub(crate) struct SchemaMetrics {
     requests: Family<[(&'static str, &'static str); 1], Counter>,
     versions: Gauge,
 }
 
 impl SchemaMetrics {
     /// Registers the metrics.
-    pub fn register(registry: &mut prometheus_client::registry::Registry) -> SchemaMetrics {
+    pub(crate) fn register(registry: &mut prometheus_client::registry::Registry) -> SchemaMetrics {
         let metrics = SchemaMetrics::default();
         let help = "Requests to the schema registry, by HTTP status class";
         registry.register("schema_requests", help, metrics.requests.clone());
@@ -105,7 +105,7 @@ pub struct Schemas {
 
 impl Schemas {
     /// Creates a schema registry that has not read `_schemas` yet.
-    pub fn new(archiver: Arc<Archiver>, metrics: SchemaMetrics) -> Schemas {
+    pub(crate) fn new(archiver: Arc<Archiver>, metrics: SchemaMetrics) -> Schemas {
         let (reader, reads_started, writing) = Default::default();
         Schemas {
             node: archiver.node.clone(),
@@ -120,25 +120,29 @@ impl Schemas {
 
     /// Handles a trusted registry request, without checking ACLs. Such requests come from the operator, or
     /// from this process when it registers KafkaSchemas.
-    pub async fn handle_trusted(&self, question: SchemaRequest) -> SchemaResponse {
+    pub(crate) async fn handle_trusted(&self, question: SchemaRequest) -> SchemaResponse {
         let Reply { status, body } = self.handle_client(&question, None).await;
         SchemaResponse { status, body }
     }
 
     /// Handles a client request, subject to the requester's ACLs.
-    pub async fn handle_client(&self, question: &SchemaRequest, requester: Option<&Requester>) -> Reply {
+    pub(crate) async fn handle_client(
+        &self,
+        question: &SchemaRequest,
+        requester: Option<&Requester>,
+    ) -> Reply {
         self.serve(question, requester).await.unwrap_or_else(Reply::from)
     }
 
     /// Handles a write forwarded by another broker, which has authorized it and handles retries.
-    pub async fn handle_forwarded(&self, question: SchemaRequest) -> SchemaResponse {
+    pub(crate) async fn handle_forwarded(&self, question: SchemaRequest) -> SchemaResponse {
         let written = async { self.write_here(&parse(&question)?).await };
         let Reply { status, body } = written.await.unwrap_or_else(Reply::from);
         SchemaResponse { status, body }
     }
 
     /// Counts an HTTP response by status class.
-    pub fn count_request(&self, status: u16) {
+    pub(crate) fn count_request(&self, status: u16) {
         let class = match status {
             ..400 => "2xx",
             400..500 => "4xx",

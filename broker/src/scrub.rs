@@ -23,10 +23,11 @@ use tokio::{
 };
 use tracing::{error, warn};
 
-pub use compare::request_comparison;
-pub use copies::serve;
-pub use metrics::ScrubMetrics;
-pub use report::{conditions, replica_status};
+pub(crate) use compare::request_comparison;
+pub(crate) use copies::serve;
+pub(crate) use metrics::ScrubMetrics;
+pub(crate) use report::conditions;
+pub(crate) use report::replica_status;
 
 /// Interval between checks for new work. A check compares counters and does not visit the logs.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -42,7 +43,7 @@ struct Scrubber {
 }
 
 /// Runs the scrubber until shutdown.
-pub async fn run(peers: Arc<Peers>, metrics: Arc<ScrubMetrics>, stop: watch::Receiver<bool>) {
+pub(crate) async fn run(peers: Arc<Peers>, metrics: Arc<ScrubMetrics>, stop: watch::Receiver<bool>) {
     let scrubber = Arc::new(Scrubber { peers, metrics, stop, found: Notify::new() });
     let never = Notify::new();
     tokio::join!(scrubber.repeat(scan::run, &never), scrubber.repeat(repair::run, &scrubber.found));

@@ -4,22 +4,22 @@ use std::{path::Path, sync::Arc};
 
 use milena_cluster_protocol::KeyPair;
 use milena_config::{BrokerConfig, Values};
-pub use milena_node::testing::broker_info;
+pub(crate) use milena_node::testing::broker_info;
 use milena_node::{advertised::Advertised, testing::log_dirs};
 use milena_peers::Identity;
-pub use milena_peers::testing::host;
+pub(crate) use milena_peers::testing::host;
 use milena_standalone::Standalone;
-pub use milena_standalone::testing::cluster;
+pub(crate) use milena_standalone::testing::cluster;
 
 use crate::{api, broker::Broker};
 
 /// Returns broker 0 of a new cluster whose data is in `folder`.
-pub fn broker(folder: &Path) -> Arc<Broker> {
+pub(crate) fn broker(folder: &Path) -> Arc<Broker> {
     broker_of(&cluster(folder), 0, folder, &KeyPair::generate().unwrap())
 }
 
 /// Returns broker `id` of `cluster`, which identifies itself with `key`.
-pub fn broker_of(cluster: &Arc<Standalone>, id: i32, folder: &Path, key: &KeyPair) -> Arc<Broker> {
+pub(crate) fn broker_of(cluster: &Arc<Standalone>, id: i32, folder: &Path, key: &KeyPair) -> Arc<Broker> {
     let (dirs, identity) = (log_dirs(id, folder), Identity::new(key).unwrap());
     let config = Arc::new(BrokerConfig::new(Values::default()));
     Arc::new(Broker::new(id, Advertised::AsRegistered, config, cluster.clone(), dirs, identity, api::names()))

@@ -22,11 +22,11 @@ const ACCOUNT_IDLE_TIME: Duration = Duration::from_secs(300);
 
 /// Bytes received and sent per interval, newest last.
 #[derive(Default)]
-pub struct Recorder(Mutex<VecDeque<(u64, u64)>>);
+pub(crate) struct Recorder(Mutex<VecDeque<(u64, u64)>>);
 
 impl Recorder {
     /// Starts sampling the brokers of this process, until the recorder is dropped.
-    pub fn start(process: Arc<dyn BrokerProcess>) -> Arc<Recorder> {
+    pub(crate) fn start(process: Arc<dyn BrokerProcess>) -> Arc<Recorder> {
         let recorder = Arc::new(Recorder::default());
         tokio::spawn(close_idle_accounts(Arc::downgrade(&recorder), process.clone()));
         tokio::spawn(record(Arc::downgrade(&recorder), process));
@@ -34,7 +34,7 @@ impl Recorder {
     }
 
     /// Returns the samples in bytes per second.
-    pub fn traffic(&self) -> Traffic {
+    pub(crate) fn traffic(&self) -> Traffic {
         let samples = self.0.lock();
         let seconds = STEP.as_secs();
         let (taken, given) = samples.iter().map(|(taken, given)| (taken / seconds, given / seconds)).unzip();

@@ -47,7 +47,7 @@ const MAX_UNSENT_FRAMES: usize = 10_000;
 
 /// A function that returns the broker that applies ZooKeeper clients' changes to the cluster: the first
 /// running broker in this process.
-pub type Serving = Arc<dyn Fn() -> Option<Arc<Node>> + Send + Sync>;
+pub(crate) type Serving = Arc<dyn Fn() -> Option<Arc<Node>> + Send + Sync>;
 
 /// State shared by all connections of the listener.
 struct Shared {
@@ -67,7 +67,7 @@ struct Shared {
 }
 
 /// Serves clients for as long as the process lives.
-pub async fn serve(
+pub(crate) async fn serve(
     listener: Listener,
     control: Arc<dyn MetadataSource>,
     advertised: Advertised,

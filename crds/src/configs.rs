@@ -39,11 +39,12 @@ pub use group::{
 pub use group_table::GROUP_SETTINGS;
 pub use kind::{Range, SettingType};
 pub use offset_reset::OffsetReset;
-pub use refused::{REFUSED, Refusal};
+pub(crate) use refused::REFUSED;
+pub use refused::Refusal;
 pub(crate) use schema::{
     broker_config_schema, groups_config_schema, per_broker_config_schema, topic_config_schema,
 };
-pub use topic::{RECORD_NAME_STRATEGY, TOPIC_NAME_STRATEGY, TOPIC_RECORD_NAME_STRATEGY, TOPIC_SETTINGS};
+pub use topic::{RECORD_NAME_STRATEGY, TOPIC_RECORD_NAME_STRATEGY, TOPIC_SETTINGS};
 
 /// Maximum length of a config value, in bytes. Kafka has the same limit.
 pub const MAX_VALUE: usize = 32_767;

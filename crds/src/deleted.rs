@@ -104,7 +104,7 @@ pub struct PermanentDeletions(pub BTreeMap<Uuid, Uuid>);
 impl PermanentDeletions {
     /// Maximum number of topics that a broker lists in its Lease for permanent deletion. The list must stay
     /// small, because every renewal rewrites the whole Lease.
-    pub const MOST: usize = 300;
+    pub(crate) const MOST: usize = 300;
 
     /// Returns whether the topic id `topic` is listed for permanent deletion, together with the KafkaTopic
     /// UID `uid`.

@@ -12,8 +12,7 @@ pub use objects::{
     listeners_secret, parse_topic_id, partitions_object, pod, restored_user, stateful_set, zookeeper_service,
 };
 pub use topic::{
-    InvalidName, MAX_TOPIC_NAME, SHARE_STATE_TOPIC, check_topic_name, is_internal, metric_name, object_name,
-    object_name_in,
+    InvalidName, SHARE_STATE_TOPIC, check_topic_name, is_internal, metric_name, object_name, object_name_in,
 };
 
 /// Label on every object of a cluster: the name of its KafkaCluster.

@@ -25,7 +25,11 @@ use crate::watch::{name_of, trim};
 /// # Errors
 /// [`Error::Conflict`] if the resource has changed since it was read. A refusal is an error only if it leaves an
 /// outdated annotation, so that a resource that the operator may not annotate still works.
-pub async fn record<K>(context: &Context, object: &K, value: Option<String>) -> Result<Option<K>, Error>
+pub(crate) async fn record<K>(
+    context: &Context,
+    object: &K,
+    value: Option<String>,
+) -> Result<Option<K>, Error>
 where
     K: Resource<DynamicType = (), Scope = NamespaceResourceScope>
         + Recorded
@@ -67,7 +71,7 @@ where
 }
 
 /// Builds a new `Recorded` condition.
-pub fn recorded_condition(digests: String) -> Condition {
+pub(crate) fn recorded_condition(digests: String) -> Condition {
     Condition {
         type_: RECORDED.to_owned(),
         status: "True".to_owned(),
@@ -80,7 +84,7 @@ pub fn recorded_condition(digests: String) -> Condition {
 
 /// Returns the status, reason and message of the `Accepted` condition, or None if the resource's current
 /// generation is accepted.
-pub fn condition<K: Recorded<Settings: PartialEq>>(
+pub(crate) fn condition<K: Recorded<Settings: PartialEq>>(
     requested: &K,
     accepted: Option<&Accepted<K::Settings>>,
     is_paused: bool,

@@ -47,7 +47,7 @@ static NODE_SCANS: Semaphore = Semaphore::const_new(1);
 
 /// Periodically checks whether any of a cluster's brokers share a node, until the cluster is gone or the
 /// operator stops.
-pub async fn run(handle: Arc<Handle>, context: Context) {
+pub(crate) async fn run(handle: Arc<Handle>, context: Context) {
     loop {
         if !context.wait_until_active().await || handle.is_closed() {
             return;

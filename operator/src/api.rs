@@ -18,16 +18,16 @@ use tower::util::MapRequestLayer;
 use crate::{error::Error, metrics::Metrics};
 
 /// Field manager of all the operator's writes.
-pub const MANAGER: &str = "milena-operator";
+pub(crate) const MANAGER: &str = "milena-operator";
 /// Node label that holds the zone.
-pub const ZONE_LABEL: &str = "topology.kubernetes.io/zone";
+pub(crate) const ZONE_LABEL: &str = "topology.kubernetes.io/zone";
 /// Page size of Node lists. A Node is often 50 KiB of JSON.
-pub const NODES_PER_PAGE: u32 = 50;
+pub(crate) const NODES_PER_PAGE: u32 = 50;
 /// Page size of lists that grow with the number of topics or users.
-pub const PAGE_SIZE: u32 = 500;
+pub(crate) const PAGE_SIZE: u32 = 500;
 /// The status field that lists completed one-time requests. Only the `requests` module may write it, because
 /// writing a stale list would make a request run again.
-pub const CARRIED_OUT: &str = "carriedOut";
+pub(crate) const CARRIED_OUT: &str = "carriedOut";
 
 /// User-Agent header sent to the API server.
 const USER_AGENT: &str = concat!("milena-operator/", env!("CARGO_PKG_VERSION"));
@@ -43,7 +43,9 @@ static REQUEST_TIMEOUT: WriteTimeout = WriteTimeout::new(Duration::from_secs(12)
 /// # Errors
 /// The API server's error, or [`Error::Timeout`] after the timeout. After a timeout, a write may or may not
 /// have been applied.
-pub async fn with_timeout<T>(request: impl Future<Output = Result<T, kube::Error>>) -> Result<T, Error> {
+pub(crate) async fn with_timeout<T>(
+    request: impl Future<Output = Result<T, kube::Error>>,
+) -> Result<T, Error> {
     Ok(REQUEST_TIMEOUT.wait_for(request).await.ok_or(Error::Timeout)??)
 }
 
@@ -51,7 +53,7 @@ pub async fn with_timeout<T>(request: impl Future<Output = Result<T, kube::Error
 ///
 /// # Errors
 /// Same as [`with_timeout`].
-pub async fn list_paged<K: Clone + DeserializeOwned + Debug, T>(
+pub(crate) async fn list_paged<K: Clone + DeserializeOwned + Debug, T>(
     api: &Api<K>,
     mut parameters: ListParams,
     mut keep: impl FnMut(K) -> Option<T>,
@@ -72,7 +74,7 @@ pub async fn list_paged<K: Clone + DeserializeOwned + Debug, T>(
 ///
 /// # Errors
 /// Fails if there is no configuration, or if its TLS settings are invalid.
-pub fn connect(metrics: Metrics) -> Result<Client, milena_kubeclient::Error> {
+pub(crate) fn connect(metrics: Metrics) -> Result<Client, milena_kubeclient::Error> {
     let mut access = Access::find()?;
     access.connect = milena_kubeclient::REQUEST_TIMEOUT;
     access.silence = Some(READ_TIMEOUT);
@@ -104,7 +106,7 @@ fn resource_of(path: &str) -> String {
 
 /// The namespaces in which objects are watched.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Scope {
+pub(crate) enum Scope {
     /// All namespaces, with one watch per kind.
     All,
     /// The listed namespaces, with one watch per kind and namespace.
@@ -113,7 +115,7 @@ pub enum Scope {
 
 impl Scope {
     /// Returns an `Api` for each watched namespace, or one for all namespaces, for a statically typed kind.
-    pub fn apis<K>(&self, client: &Client) -> Vec<Api<K>>
+    pub(crate) fn apis<K>(&self, client: &Client) -> Vec<Api<K>>
     where
         K: Resource<Scope = NamespaceResourceScope, DynamicType = ()>,
     {
@@ -124,7 +126,7 @@ impl Scope {
     }
 
     /// Like [`Self::apis`], but for a kind that is only known at run time.
-    pub fn dynamic(&self, client: &Client, kind: &ApiResource) -> Vec<Api<Guarded<DynamicObject>>> {
+    pub(crate) fn dynamic(&self, client: &Client, kind: &ApiResource) -> Vec<Api<Guarded<DynamicObject>>> {
         match self {
             Self::All => vec![Api::all_with(client.clone(), kind)],
             Self::Only(names) => {
@@ -135,13 +137,13 @@ impl Scope {
 }
 
 /// Returns the name of the brokers' ServiceAccount, Role and RoleBinding.
-pub fn account_name(cluster: &str) -> String {
+pub(crate) fn account_name(cluster: &str) -> String {
     format!("{cluster}-broker")
 }
 
 /// Returns an owner reference to a KafkaCluster. It does not set `blockOwnerDeletion`, which would require
 /// permission to update the owner's finalizers.
-pub fn owner(name: &str, uid: &str) -> OwnerReference {
+pub(crate) fn owner(name: &str, uid: &str) -> OwnerReference {
     OwnerReference {
         api_version: KafkaCluster::api_version(&()).into_owned(),
         kind: KafkaCluster::kind(&()).into_owned(),
@@ -156,7 +158,7 @@ pub fn owner(name: &str, uid: &str) -> OwnerReference {
 ///
 /// # Errors
 /// Fails if a status cannot be serialized.
-pub fn status_patch<S: Serialize>(old: Option<&S>, new: &S) -> Result<Value, serde_json::Error> {
+pub(crate) fn status_patch<S: Serialize>(old: Option<&S>, new: &S) -> Result<Value, serde_json::Error> {
     let mut fields = serde_json::to_value(new)?;
     let old = old.map(serde_json::to_value).transpose()?;
     if let (Some(Value::Object(old)), Some(fields)) = (old, fields.as_object_mut()) {

@@ -9,7 +9,7 @@ use crate::api::Scope;
 /// The Kubernetes operator for Milena: reconciles KafkaClusters, KafkaTopics and related resources.
 #[derive(Clone, Debug, Parser)]
 #[command(name = "milena-operator", version, about)]
-pub struct Args {
+pub(crate) struct Args {
     /// Default broker image, used if a KafkaCluster does not set spec.image.
     #[arg(long, env = "MILENA_BROKER_IMAGE", default_value = concat!("milena.dev/broker:", env!("CARGO_PKG_VERSION")))]
     pub broker_image: String,
@@ -84,7 +84,7 @@ pub struct Args {
 /// Image pull policy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 #[value(rename_all = "PascalCase")]
-pub enum PullPolicy {
+pub(crate) enum PullPolicy {
     /// Pull the image on every container start.
     Always,
     /// Pull the image if the node does not have it.
@@ -96,7 +96,7 @@ pub enum PullPolicy {
 impl PullPolicy {
     /// Returns the value of `imagePullPolicy`.
     #[must_use]
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Always => "Always",
             Self::IfNotPresent => "IfNotPresent",
@@ -107,7 +107,7 @@ impl PullPolicy {
 
 /// Format of log lines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum LogFormat {
+pub(crate) enum LogFormat {
     /// Human-readable text.
     Text,
     /// One JSON object per line, for log collectors.
@@ -117,7 +117,7 @@ pub enum LogFormat {
 impl LogFormat {
     /// Returns the value as it is written on the command line.
     #[must_use]
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Text => "text",
             Self::Json => "json",
@@ -128,14 +128,14 @@ impl LogFormat {
 impl Args {
     /// Returns the namespaces to watch.
     #[must_use]
-    pub fn scope(&self) -> Scope {
+    pub(crate) fn scope(&self) -> Scope {
         let named = non_empty_names(&self.watch_namespaces);
         if named.is_empty() { Scope::All } else { Scope::Only(named) }
     }
 
     /// Returns the image pull Secrets for the broker image.
     #[must_use]
-    pub fn pull_secrets(&self) -> Vec<String> {
+    pub(crate) fn pull_secrets(&self) -> Vec<String> {
         non_empty_names(&self.broker_image_pull_secrets)
     }
 }

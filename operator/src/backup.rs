@@ -23,7 +23,7 @@ use crate::error::Error;
 use crate::reconciler;
 use crate::state::Handle;
 
-pub use restore::lead_after_restore;
+pub(crate) use restore::lead_after_restore;
 
 /// Minimum interval between two writes of the backup Secrets, so that changes are batched.
 const MIN_WRITE_INTERVAL: Duration = Duration::from_secs(1);
@@ -36,7 +36,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 const REJECTED_WRITE_DELAY: Duration = Duration::from_secs(60);
 
 /// Keeps the backup Secrets of one cluster up to date until the cluster is gone or the operator stops.
-pub async fn run(handle: Arc<Handle>, context: Context) {
+pub(crate) async fn run(handle: Arc<Handle>, context: Context) {
     loop {
         if !context.wait_until_active().await {
             return;

@@ -41,7 +41,7 @@ const REGISTRY_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Sends requests to brokers, with at most one background task per broker.
 #[derive(Clone)]
-pub struct BrokerClient {
+pub(crate) struct BrokerClient {
     identity: Identity,
     in_flight: Arc<Mutex<BTreeSet<i32>>>,
 }
@@ -78,13 +78,13 @@ fn pending_requests(state: &State) -> BTreeMap<i32, PendingRequests> {
 
 impl BrokerClient {
     /// Creates a client that authenticates with `identity`.
-    pub fn new(identity: Identity) -> Self {
+    pub(crate) fn new(identity: Identity) -> Self {
         Self { identity, in_flight: Arc::default() }
     }
 
     /// Asks each broker, in a background task, for the information that the partition controller currently
     /// needs from it. Skips brokers whose previous task is still running.
-    pub fn send(&self, handle: &Arc<Handle>) {
+    pub(crate) fn send(&self, handle: &Arc<Handle>) {
         let (processes, wanted) = {
             let state = handle.state();
             (state.brokers.processes(), pending_requests(&state))
@@ -113,7 +113,7 @@ impl BrokerClient {
 
     /// Asks all brokers for the progress of their mirrors. Brokers that do not respond are left out of the
     /// result.
-    pub async fn mirror_reports(&self, processes: &BTreeMap<i32, Process>) -> Reports {
+    pub(crate) async fn mirror_reports(&self, processes: &BTreeMap<i32, Process>) -> Reports {
         let brokers: Vec<Broker> =
             processes.iter().filter_map(|(id, process)| self.broker(*id, process)).collect();
         futures::future::join_all(brokers.iter().map(Broker::mirror_report))
@@ -124,7 +124,7 @@ impl BrokerClient {
     }
 
     /// Sends a request to a broker's schema registry. Returns None if there is no valid response.
-    pub async fn send_to_registry(
+    pub(crate) async fn send_to_registry(
         &self,
         id: i32,
         process: &Process,

@@ -29,21 +29,21 @@ use milena_crds::names;
 use crate::watch::version_of;
 use lease::{ParsedLease, PublishedState, read};
 
-pub use connected::ConnectedBrokers;
-pub use liveness::UnmarkedDeadBroker;
-pub use members::{MembershipChanges, MissingOperatorKey, Process, UnverifiedBroker};
-pub use reachable::{RoutedPod, RoutingChange};
-pub use readiness::is_broker_ready;
-pub use zones::ZoneUpdate;
+pub(crate) use connected::ConnectedBrokers;
+pub(crate) use liveness::UnmarkedDeadBroker;
+pub(crate) use members::{MembershipChanges, MissingOperatorKey, Process, UnverifiedBroker};
+pub(crate) use reachable::{RoutedPod, RoutingChange};
+pub(crate) use readiness::is_broker_ready;
+pub(crate) use zones::ZoneUpdate;
 
 /// Name of the broker container in its pod.
-pub const CONTAINER: &str = "broker";
+pub(crate) const CONTAINER: &str = "broker";
 /// Minimum Lease duration, in case another writer has set a shorter duration.
 const MIN_LEASE_DURATION: Duration = Duration::from_secs(3);
 
 /// The brokers of one cluster.
 #[derive(Debug, Default)]
-pub struct Brokers {
+pub(crate) struct Brokers {
     /// Decides which brokers are alive, from their Leases and from confirmed process exits.
     leases: LeaseTracker,
     records: BTreeMap<i32, BrokerState>,
@@ -81,7 +81,7 @@ struct BrokerState {
 impl Brokers {
     /// Stores a broker's Lease. `live` is true if it comes from a watch event, and false if from a list.
     /// Returns whether the broker's liveness or published state changed.
-    pub fn apply_lease(&mut self, cluster: &str, lease: &Lease, live: bool, now: Instant) -> bool {
+    pub(crate) fn apply_lease(&mut self, cluster: &str, lease: &Lease, live: bool, now: Instant) -> bool {
         let Some((id, parsed)) = read(cluster, lease) else { return false };
         let before = self.liveness(id, now);
         let PublishedState { epoch, is_held, .. } = parsed.published;
@@ -113,7 +113,7 @@ impl Brokers {
 
     /// Stores the Lease that the API server returned for a request, unless the watch has since shown a deletion
     /// or a newer version. Returns whether the broker's liveness or published state changed.
-    pub fn apply_lease_response(&mut self, cluster: &str, lease: &Lease, now: Instant) -> bool {
+    pub(crate) fn apply_lease_response(&mut self, cluster: &str, lease: &Lease, now: Instant) -> bool {
         let id = names::broker_of_lease(cluster, &lease.name_any());
         let known = id.and_then(|id| self.records.get(&id)?.parsed.as_ref());
         known.is_some_and(|known| known.version.parse().ok() <= version_of(lease))
@@ -121,7 +121,7 @@ impl Brokers {
     }
 
     /// Handles a deleted or missing Lease. Returns whether the Lease was cached.
-    pub fn remove_lease(&mut self, cluster: &str, name: &str) -> bool {
+    pub(crate) fn remove_lease(&mut self, cluster: &str, name: &str) -> bool {
         let Some(id) = names::broker_of_lease(cluster, name) else { return false };
         self.leases.remove(id);
         self.records.get_mut(&id).and_then(|record| record.parsed.take()).is_some()

@@ -18,7 +18,7 @@ use crate::{
 };
 
 /// The result of reading the CA's Secret.
-pub struct ClusterCa {
+pub(crate) struct ClusterCa {
     /// The CA, or why it is unusable and how to fix that.
     pub authority: Result<Authority, String>,
     /// A problem that leaves the CA usable.
@@ -26,7 +26,7 @@ pub struct ClusterCa {
 }
 
 /// Returns the cluster CA, after generating or renewing it if necessary.
-pub async fn ensure(context: &Context, cluster: &Owner, now: i64) -> Result<ClusterCa, Error> {
+pub(crate) async fn ensure(context: &Context, cluster: &Owner, now: i64) -> Result<ClusterCa, Error> {
     let secrets = Secrets::new(context, &cluster.namespace);
     let name = names::ca_secret(&cluster.cluster);
     let Some(found) = secrets.get(&name).await? else {

@@ -19,7 +19,7 @@ use crate::context::Context;
 use crate::watch::{Change, ObjectName, Watch, deliver, name_of, version_of};
 
 /// A type that can be cached and reconciled.
-pub trait Object:
+pub(crate) trait Object:
     Resource<DynamicType = ()> + Clone + Debug + DeserializeOwned + Send + Sync + 'static
 {
 }
@@ -29,10 +29,10 @@ impl<K: Resource<DynamicType = ()> + Clone + Debug + DeserializeOwned + Send + S
 /// The work queue key for a reconciler that handles all resources of one cluster together. The key holds only
 /// a namespace and a name, not the KafkaCluster itself, because resources can refer to a KafkaCluster that
 /// does not exist.
-pub type ClusterKey = PartialObjectMeta<KafkaCluster>;
+pub(crate) type ClusterKey = PartialObjectMeta<KafkaCluster>;
 
 /// The objects of one kind.
-pub struct Cache<K: Object> {
+pub(crate) struct Cache<K: Object> {
     store: Store<K>,
     publisher: Mutex<Publisher<K>>,
     /// Number of watches whose initial list is not complete.
@@ -66,7 +66,7 @@ impl<K: Object> Default for Cache<K> {
 
 impl<K: Object + HasConditions + Resource<Scope = NamespaceResourceScope>> Cache<K> {
     /// Starts watching the kind. The cache stays empty while its CRD or the RBAC permission is missing.
-    pub fn watch(context: &Context) -> Arc<Self> {
+    pub(crate) fn watch(context: &Context) -> Arc<Self> {
         let cache = Arc::new(Self::default());
         for api in context.scope.apis(&context.client) {
             let watch: Watch<K> = Watch {
@@ -100,29 +100,29 @@ impl<K: Object + HasConditions + Resource<Scope = NamespaceResourceScope>> Cache
 
 impl<K: Object> Cache<K> {
     /// Returns the reflector store that holds the cached objects.
-    pub fn store(&self) -> &Store<K> {
+    pub(crate) fn store(&self) -> &Store<K> {
         &self.store
     }
 
     /// Returns the object with this namespace and name.
-    pub fn get(&self, (namespace, name): &ObjectName) -> Option<Arc<K>> {
+    pub(crate) fn get(&self, (namespace, name): &ObjectName) -> Option<Arc<K>> {
         self.store.get(&ObjectRef::new(name).within(namespace))
     }
 
     /// Returns the newest version of `object`, or None if it was deleted or re-created.
-    pub fn latest(&self, object: &K) -> Option<Arc<K>> {
+    pub(crate) fn latest(&self, object: &K) -> Option<Arc<K>> {
         self.get(&name_of(object)).filter(|cached| cached.uid() == object.uid())
     }
 
     /// Returns whether every initial list is complete. Until then, a missing object may still exist.
-    pub fn is_synced(&self) -> bool {
+    pub(crate) fn is_synced(&self) -> bool {
         self.pending_lists.load(Ordering::SeqCst) == 0
     }
 
     /// Returns a stream that yields the current objects, then each object that is added or removed, or whose
     /// spec or annotations change. An update yields both the old and the new version. Status changes yield
     /// nothing.
-    pub fn subscribe(&self) -> UnboundedReceiver<Arc<K>> {
+    pub(crate) fn subscribe(&self) -> UnboundedReceiver<Arc<K>> {
         let (sender, receiver) = mpsc::unbounded();
         let mut publisher = self.publisher();
         for object in self.store.state() {
@@ -134,7 +134,7 @@ impl<K: Object> Cache<K> {
     }
 
     /// Stores the response to a write, so that the next reconcile does not repeat the write while the watch lags.
-    pub fn record_write(&self, response: K) {
+    pub(crate) fn record_write(&self, response: K) {
         let mut publisher = self.publisher();
         if self.latest(&response).is_some() {
             self.upsert(&mut publisher, response);
@@ -142,12 +142,12 @@ impl<K: Object> Cache<K> {
     }
 
     /// Adds or updates an object, unless a newer version is cached.
-    pub fn insert(&self, object: K) {
+    pub(crate) fn insert(&self, object: K) {
         self.upsert(&mut self.publisher(), object);
     }
 
     /// Removes an object.
-    pub fn remove(&self, name: &ObjectName) {
+    pub(crate) fn remove(&self, name: &ObjectName) {
         let mut publisher = self.publisher();
         if let Some(object) = self.get(name) {
             publisher.writer.apply_watcher_event(&Event::Delete(K::clone(&object)));
@@ -178,7 +178,7 @@ impl<K: Object> Cache<K> {
 
 impl Cache<ClusterKey> {
     /// Requests a reconcile of a cluster, and adds its key if necessary.
-    pub fn enqueue(&self, cluster: &ObjectName) {
+    pub(crate) fn enqueue(&self, cluster: &ObjectName) {
         let mut publisher = self.publisher();
         match self.get(cluster) {
             Some(key) => publisher.publish(&key),
@@ -193,7 +193,7 @@ impl Cache<ClusterKey> {
 }
 
 #[cfg(test)]
-pub mod tests {
+pub(crate) mod tests {
     use futures::{FutureExt as _, StreamExt as _};
     use k8s_openapi::api::core::v1::ConfigMap;
     use serde_json::json;
@@ -201,7 +201,7 @@ pub mod tests {
     use super::*;
 
     /// Returns the object `ns/a`.
-    pub fn object(uid: &str, generation: i64, version: u32) -> ConfigMap {
+    pub(crate) fn object(uid: &str, generation: i64, version: u32) -> ConfigMap {
         let metadata = json!({
             "namespace": "ns", "name": "a", "uid": uid, "generation": generation, "resourceVersion": version.to_string(),
         });

@@ -13,7 +13,7 @@ const CLOCK_TOLERANCE: SignedDuration = SignedDuration::from_mins(15);
 static API_SERVER_TIME: Mutex<Option<(Timestamp, Instant)>> = Mutex::new(None);
 
 /// Records the API server's time from an object that this process has just written.
-pub fn record_api_server_time(written: &ObjectMeta) {
+pub(crate) fn record_api_server_time(written: &ObjectMeta) {
     let stamps = written.managed_fields.iter().flatten().filter_map(|entry| Some(entry.time.as_ref()?.0));
     if let Some(time) = stamps.max() {
         *API_SERVER_TIME.lock().unwrap_or_else(PoisonError::into_inner) = Some((time, Instant::now()));
@@ -23,7 +23,7 @@ pub fn record_api_server_time(written: &ObjectMeta) {
 /// Returns the local wall-clock time, or the API server's time if the two differ by more than
 /// `CLOCK_TOLERANCE`. The expiry of soft-deleted topics uses this time, because a node clock that is days
 /// ahead would expire them immediately.
-pub fn checked_now() -> Timestamp {
+pub(crate) fn checked_now() -> Timestamp {
     let heard = *API_SERVER_TIME.lock().unwrap_or_else(PoisonError::into_inner);
     check_time(Timestamp::now(), heard.and_then(|(time, at)| time.checked_add(at.elapsed()).ok()))
 }
@@ -33,27 +33,27 @@ fn check_time(own: Timestamp, of_api_server: Option<Timestamp>) -> Timestamp {
 }
 
 /// Returns the Unix time in seconds by the local clock, for certificate validity.
-pub fn unix_time() -> i64 {
+pub(crate) fn unix_time() -> i64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     i64::try_from(since.as_secs()).unwrap_or(i64::MAX)
 }
 
 /// A monotonic clock that counts from its creation. Clones share the same origin.
 #[derive(Clone, Copy, Debug)]
-pub struct Clock {
+pub(crate) struct Clock {
     start: Instant,
 }
 
 impl Clock {
     /// Creates a clock at zero.
     #[must_use]
-    pub fn start() -> Self {
+    pub(crate) fn start() -> Self {
         Self { start: Instant::now() }
     }
 
     /// Returns the time since the clock was created.
     #[must_use]
-    pub fn now(&self) -> Duration {
+    pub(crate) fn now(&self) -> Duration {
         self.start.elapsed()
     }
 }

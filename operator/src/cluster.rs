@@ -7,10 +7,10 @@
 mod admission;
 mod apply;
 mod build;
-pub mod diff;
+pub(crate) mod diff;
 mod drain;
 mod events;
-pub mod failures;
+pub(crate) mod failures;
 mod listeners;
 mod lost_nodes;
 mod node_ranges;
@@ -57,13 +57,13 @@ use status::ReconcileResult;
 use steps::Steps;
 use validate::ResolvedCluster;
 
-pub use build::{external_kinds, kinds};
-pub use listeners::revoke_orphaned_bindings;
-pub use node_ranges::{publish_node_ranges, watch_nodes};
-pub use pools::pod_options;
-pub use roll::find_new_pod;
-pub use stateful_sets::{StatefulSets, list_pods};
-pub use validate::Invalid;
+pub(crate) use build::{external_kinds, kinds};
+pub(crate) use listeners::revoke_orphaned_bindings;
+pub(crate) use node_ranges::{publish_node_ranges, watch_nodes};
+pub(crate) use pools::pod_options;
+pub(crate) use roll::find_new_pod;
+pub(crate) use stateful_sets::{StatefulSets, list_pods};
+pub(crate) use validate::Invalid;
 
 /// Minimum interval between reconciles, so that changes are batched.
 const MIN_RECONCILE_INTERVAL: Duration = Duration::from_millis(100);
@@ -163,7 +163,7 @@ struct ReconcilerState {
 }
 
 /// Reconciles one cluster's objects until the cluster is gone or the operator stops.
-pub async fn run(handle: Arc<Handle>, context: Context) {
+pub(crate) async fn run(handle: Arc<Handle>, context: Context) {
     let mut saved = ReconcilerState::default();
     let mut waits = RECONCILE_BACKOFF.build();
     let (namespace, name) = &handle.name;
@@ -243,12 +243,12 @@ fn log_error(handle: &Handle, error: &Error) {
 }
 
 /// Returns whether the cluster is paused.
-pub fn is_paused(cluster: &KafkaCluster) -> bool {
+pub(crate) fn is_paused(cluster: &KafkaCluster) -> bool {
     cluster.annotations().get(names::PAUSED).is_some_and(|value| value == "true")
 }
 
 /// Returns whether the Kubernetes distribution assigns Linux user ids to pods. `known` caches the result.
-pub async fn assigns_users(context: &Context, known: &mut Option<bool>) -> Result<bool, Error> {
+pub(crate) async fn assigns_users(context: &Context, known: &mut Option<bool>) -> Result<bool, Error> {
     if let Some(known) = *known {
         return Ok(known);
     }

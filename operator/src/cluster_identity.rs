@@ -26,7 +26,7 @@ use crate::{
 
 /// Writes the cluster id into an annotation of the KafkaCluster, where brokers read it and backups include
 /// it. Returns true after a write; the watch then delivers the updated object.
-pub async fn write_cluster_id(
+pub(crate) async fn write_cluster_id(
     handle: &Handle,
     context: &Context,
     cluster: &KafkaCluster,
@@ -80,7 +80,7 @@ pub async fn write_cluster_id(
 
 /// Makes the KafkaCluster own the CA and credentials Secrets if `deleteWithCluster` is set, and removes their
 /// owners otherwise.
-pub async fn set_owners_of_secrets(
+pub(crate) async fn set_owners_of_secrets(
     handle: &Handle,
     context: &Context,
     cluster: &KafkaCluster,
@@ -113,7 +113,7 @@ pub async fn set_owners_of_secrets(
 /// Cleans up the Secrets of a deleted KafkaCluster. If its volumes are deleted too (`deletes_volumes`),
 /// deletes the CA, credentials and user Secrets. Otherwise keeps the CA and credentials Secrets, and removes
 /// any owner references that the operator had set on them.
-pub async fn clean_up_secrets(
+pub(crate) async fn clean_up_secrets(
     handle: &Handle,
     context: &Context,
     deletes_volumes: bool,

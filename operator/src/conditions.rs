@@ -36,12 +36,12 @@ const ROUTINE_REASONS: &[Reason] = &[
 ];
 
 /// Returns whether a condition needs a user's attention.
-pub fn is_failure(condition: &Condition) -> bool {
+pub(crate) fn is_failure(condition: &Condition) -> bool {
     condition.status == "False" && !ROUTINE_REASONS.iter().any(|routine| condition.reason == routine.as_str())
 }
 
 /// Publishes a Warning Event for each failure in `now` that `before` does not have.
-pub async fn publish_new_failures(
+pub(crate) async fn publish_new_failures(
     context: &Context,
     object: &impl Resource<DynamicType = ()>,
     before: &[Condition],
@@ -60,7 +60,7 @@ pub async fn publish_new_failures(
 }
 
 /// A custom resource with status conditions.
-pub trait HasConditions: Resource<DynamicType = ()> {
+pub(crate) trait HasConditions: Resource<DynamicType = ()> {
     /// Returns `status.conditions`.
     fn status_conditions(&self) -> &[Condition];
 }
@@ -78,7 +78,7 @@ macro_rules! has_conditions {
 has_conditions!(KafkaCluster, KafkaConnect, KafkaConnector, KafkaMirror, KafkaSchema, KafkaTopic, KafkaUser);
 
 /// Updates the metrics of the resource that a watch event is about.
-pub fn export<K: HasConditions>(metrics: &Metrics, change: &Change<K>) {
+pub(crate) fn export<K: HasConditions>(metrics: &Metrics, change: &Change<K>) {
     let (name, conditions) = match change {
         Change::Applied(object) | Change::Found(object) => {
             (name_of(object), Some(object.status_conditions()))

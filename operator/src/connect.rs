@@ -109,7 +109,7 @@ impl Shared {
 
 /// Starts the KafkaConnect and KafkaConnector controllers. If their CRDs or RBAC permissions are missing, the
 /// rest of the operator keeps working.
-pub fn start(
+pub(crate) fn start(
     context: &Context,
     clusters: &Arc<Clusters>,
     claimed: &NamespaceClaims,
@@ -137,7 +137,10 @@ pub fn start(
 
 /// Returns the [`names::metric_name`] of each topic in which Connect workers store their state in `cluster`,
 /// together with their KafkaConnect.
-pub fn storage_topics(connects: &Cache<KafkaConnect>, cluster: &ObjectName) -> Vec<(String, ObjectName)> {
+pub(crate) fn storage_topics(
+    connects: &Cache<KafkaConnect>,
+    cluster: &ObjectName,
+) -> Vec<(String, ObjectName)> {
     let mut topics = Vec::new();
     for connect in connects.store().state_filter(|it| access::cluster_name(it).as_ref() == Some(cluster)) {
         let storage = properties::Storage::of(&connect);

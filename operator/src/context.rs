@@ -22,7 +22,7 @@ use crate::watch::{ObjectName, name_of, trim};
 
 /// Defaults for brokers, from the operator's options.
 #[derive(Clone, Debug)]
-pub struct Defaults {
+pub(crate) struct Defaults {
     /// Broker image.
     pub image: String,
     /// Image pull policy. If unset, it depends on the image of each cluster.
@@ -37,7 +37,7 @@ pub struct Defaults {
 
 /// Handles that all tasks share. Clones share the same state.
 #[derive(Clone)]
-pub struct Context {
+pub(crate) struct Context {
     /// The Kubernetes API client.
     pub client: Client,
     /// The watched namespaces.
@@ -71,29 +71,29 @@ impl Context {
     ///
     /// # Errors
     /// [`Error::NotLeader`] if this replica is not the leader.
-    pub fn may_write(&self) -> Result<(), Error> {
+    pub(crate) fn may_write(&self) -> Result<(), Error> {
         if *self.leader.borrow() { Ok(()) } else { Err(Error::NotLeader) }
     }
 
     /// Waits until this replica is the leader and its caches are synced. Returns false if the operator shuts
     /// down.
-    pub async fn wait_until_active(&self) -> bool {
+    pub(crate) async fn wait_until_active(&self) -> bool {
         let (mut leader, mut synced) = (self.leader.clone(), self.synced.clone());
         leader.wait_for(|holds| *holds).await.is_ok() && synced.wait_for(|filled| *filled).await.is_ok()
     }
 
     /// Waits until the KafkaUser cache is synced. Returns false if the operator shuts down.
-    pub async fn wait_for_user_cache(&self) -> bool {
+    pub(crate) async fn wait_for_user_cache(&self) -> bool {
         self.users_synced.clone().wait_for(|filled| *filled).await.is_ok()
     }
 
     /// Waits until the KafkaMirror cache is synced. Returns false if the operator shuts down.
-    pub async fn wait_for_mirror_cache(&self) -> bool {
+    pub(crate) async fn wait_for_mirror_cache(&self) -> bool {
         self.mirrors_synced.clone().wait_for(|filled| *filled).await.is_ok()
     }
 
     /// Waits until this replica is not the leader.
-    pub async fn wait_until_standby(&self) {
+    pub(crate) async fn wait_until_standby(&self) {
         // Ignore the error of a closed channel, which only happens when the process is exiting.
         let _ = self.leader.clone().wait_for(|holds| !holds).await;
     }
@@ -102,7 +102,7 @@ impl Context {
     ///
     /// # Errors
     /// [`Error::Conflict`] if the object was re-created under the same name.
-    pub async fn update_status<K>(&self, object: &K, wanted: &K::Status) -> Result<Option<K>, Error>
+    pub(crate) async fn update_status<K>(&self, object: &K, wanted: &K::Status) -> Result<Option<K>, Error>
     where
         K: Resource<DynamicType = (), Scope = NamespaceResourceScope> + HasStatus + DeserializeOwned,
         K::Status: Serialize + PartialEq,
@@ -124,7 +124,7 @@ impl Context {
     /// Publishes an Event on a best-effort basis; failures are only logged. Unlike other writes, this is
     /// allowed after the replica has lost leadership, because no other replica could report this replica's
     /// last actions.
-    pub async fn publish_event(
+    pub(crate) async fn publish_event(
         &self,
         about: &ObjectReference,
         type_: EventType,

@@ -17,11 +17,11 @@ use crate::api::with_timeout;
 use crate::error::Error;
 
 /// Plural names of the core kinds, in creation order: dependencies come first.
-pub const KINDS: [&str; 4] = ["kafkaclusters", "kafkausers", "kafkatopics", "kafkapartitions"];
+pub(crate) const KINDS: [&str; 4] = ["kafkaclusters", "kafkausers", "kafkatopics", "kafkapartitions"];
 
 /// Plural name of KafkaMirrors. It is not in [`KINDS`], because the operator does not copy KafkaMirrors to
 /// its backup Secrets, and works without their CRD.
-pub const MIRRORS: &str = "kafkamirrors";
+pub(crate) const MIRRORS: &str = "kafkamirrors";
 
 /// Plural name of KafkaUsers. Their CRD may be missing, because early Milena releases did not have it.
 const USERS: &str = "kafkausers";
@@ -44,7 +44,7 @@ const DISCOVERY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Tracks the CRD of one watched kind.
 #[derive(Clone)]
-pub struct CrdTracker {
+pub(crate) struct CrdTracker {
     client: Client,
     plural: &'static str,
     /// The CRD's UID, set after the first list. A re-created CRD has a new UID and none of the old resources.
@@ -54,13 +54,13 @@ pub struct CrdTracker {
 
 impl CrdTracker {
     /// Creates a tracker that sets `ended` when the CRD is deleted.
-    pub fn new(client: Client, plural: &'static str, ended: Sender<bool>) -> Self {
+    pub(crate) fn new(client: Client, plural: &'static str, ended: Sender<bool>) -> Self {
         Self { client, plural, uid: None, ended }
     }
 
     /// Remembers the CRD's UID, so that a later re-creation of the CRD can be detected. Call this after the
     /// watch has listed the resources. If it found any and the CRD is already gone, they are being deleted with it.
-    pub async fn record(&mut self, has_resources: bool) {
+    pub(crate) async fn record(&mut self, has_resources: bool) {
         if self.uid.is_none() {
             self.uid = self.read_uid().await.or_else(|| has_resources.then(|| DELETED_UID.to_owned()));
         }
@@ -71,7 +71,7 @@ impl CrdTracker {
     /// together with their CRD. It reads from the API server, not from a cache.
     ///
     /// `is_relist` means that the resources were deleted while the watch was disconnected.
-    pub async fn still_exists(&self, is_relist: bool) -> bool {
+    pub(crate) async fn still_exists(&self, is_relist: bool) -> bool {
         let Some(now) = self.read_uid().await else { return false };
         let Some(known) = &self.uid else { return true };
         if known == DELETED_UID || known != UNKNOWN_UID && now != UNKNOWN_UID {
@@ -93,7 +93,7 @@ impl CrdTracker {
     }
 
     /// Logs and signals that the CRD was deleted.
-    pub fn signal_deletion(&self) {
+    pub(crate) fn signal_deletion(&self) {
         tracing::warn!(
             resource = self.plural,
             "resources may have been deleted with their CRD; restarting the operator. Brokers keep running, \
@@ -146,14 +146,14 @@ async fn is_discoverable(client: &Client, plural: &str) -> Result<bool, Error> {
 /// The UIDs of CRDs, by plural name.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
-pub struct CrdUids(BTreeMap<String, String>);
+pub(crate) struct CrdUids(BTreeMap<String, String>);
 
 impl CrdUids {
     /// Reads the current UIDs of the CRDs in [`KINDS`].
     ///
     /// # Errors
     /// [`Error::NotFound`] while a CRD is missing or terminating.
-    pub async fn read(client: &Client) -> Result<Self, Error> {
+    pub(crate) async fn read(client: &Client) -> Result<Self, Error> {
         let all = futures::future::try_join_all(KINDS.map(|plural| uid(client, plural))).await?;
         let all = KINDS.into_iter().zip(all);
         // The KafkaUser CRD is optional.
@@ -165,13 +165,13 @@ impl CrdUids {
 
     /// Returns whether a CRD that is recorded in `self` does not exist at present, according to `now`. That
     /// happens while the CRDs are being installed one after another.
-    pub fn any_missing_from(&self, now: &Self) -> bool {
+    pub(crate) fn any_missing_from(&self, now: &Self) -> bool {
         self.0.keys().any(|plural| !now.0.contains_key(plural))
     }
 
     /// Compares these UIDs with the current UIDs `now`, and returns the kinds whose CRDs were deleted or
     /// re-created, in the order of [`KINDS`].
-    pub fn replaced_kinds(&self, now: &Self) -> impl Iterator<Item = &'static str> {
+    pub(crate) fn replaced_kinds(&self, now: &Self) -> impl Iterator<Item = &'static str> {
         KINDS.into_iter().filter(|plural| {
             let differs = self.0.get(*plural).is_some_and(|uid| now.0.get(*plural) != Some(uid));
             differs && !self.is_undecided(plural, now)
@@ -180,13 +180,13 @@ impl CrdUids {
 
     /// Returns whether it is unknown if a kind's CRD was re-created between `self` and `now`. That is the
     /// case if the CRD existed both times, but the operator was not allowed to read its UID at least once.
-    pub fn is_undecided(&self, plural: &str, now: &Self) -> bool {
+    pub(crate) fn is_undecided(&self, plural: &str, now: &Self) -> bool {
         let (Some(before), Some(now)) = (self.0.get(plural), now.0.get(plural)) else { return false };
         before != DELETED_UID && (before == UNKNOWN_UID || now == UNKNOWN_UID)
     }
 
     /// Makes [`Self::replaced_kinds`] include a kind.
-    pub fn mark_replaced(&mut self, plural: &str) {
+    pub(crate) fn mark_replaced(&mut self, plural: &str) {
         self.0.insert(plural.to_owned(), DELETED_UID.to_owned());
     }
 }

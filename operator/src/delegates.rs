@@ -1,7 +1,7 @@
 //! Delegates: objects in a cluster's namespace that represent an *original*, which is a KafkaTopic or
 //! KafkaUser in another namespace.
 
-pub mod registry;
+pub(crate) mod registry;
 
 use std::fmt::Debug;
 use std::sync::Arc;
@@ -19,10 +19,10 @@ use crate::watch::{ObjectName, name_of};
 use registry::{KindCache, KindCaches};
 
 /// The component label of the connection Secret in an original KafkaUser's namespace.
-pub const CONNECTION_COMPONENT: &str = "connection";
+pub(crate) const CONNECTION_COMPONENT: &str = "connection";
 
 /// A resource kind that can live in a different namespace than its cluster: KafkaTopic or KafkaUser.
-pub trait Kind:
+pub(crate) trait Kind:
     Resource<DynamicType = (), Scope = NamespaceResourceScope>
     + Clone
     + Debug
@@ -94,7 +94,7 @@ impl Kind for KafkaUser {
 /// An object in the cluster's namespace that represents a KafkaTopic or KafkaUser of another namespace (its
 /// original).
 #[derive(Debug)]
-pub struct Delegate<K> {
+pub(crate) struct Delegate<K> {
     /// The delegate object.
     pub object: K,
     /// Namespace and name of the KafkaTopic or KafkaUser that the delegate represents.
@@ -107,7 +107,7 @@ pub struct Delegate<K> {
 /// JSON in the delegate's annotation [`namespaces::ORIGINAL`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-pub struct DelegateRecord {
+pub(crate) struct DelegateRecord {
     /// Namespace and name of the original, the KafkaTopic or KafkaUser that the delegate represents.
     pub of: ObjectName,
     /// UID of the object that the delegate represents.
@@ -129,25 +129,25 @@ pub struct DelegateRecord {
 impl DelegateRecord {
     /// Returns the initial record for a new delegate of `original`, a KafkaTopic or KafkaUser in another
     /// namespace.
-    pub fn of(original: &impl Resource) -> Self {
+    pub(crate) fn of(original: &impl Resource) -> Self {
         Self { of: name_of(original), uid: original.uid().unwrap_or_default(), ..Self::default() }
     }
 
     /// Serializes the record as the value of the delegate's annotation.
-    pub fn text(&self) -> String {
+    pub(crate) fn text(&self) -> String {
         serde_json::to_string(self).unwrap_or_default()
     }
 }
 
 /// Returns the namespace and name of the object that a delegate represents, from the delegate's annotation.
-pub fn original_of(object: &impl Resource) -> Option<ObjectName> {
+pub(crate) fn original_of(object: &impl Resource) -> Option<ObjectName> {
     let (namespace, name) = namespaces::split(object.annotations().get(DELEGATE_OF)?)?;
     Some((namespace.to_owned(), name.to_owned()))
 }
 
 impl<K: Kind> Delegate<K> {
     /// Returns None if the object is not a delegate.
-    pub fn read(object: &K) -> Option<Arc<Self>> {
+    pub(crate) fn read(object: &K) -> Option<Arc<Self>> {
         let of = original_of(object)?;
         let text = object.annotations().get(namespaces::ORIGINAL);
         let mut record: DelegateRecord =
@@ -165,13 +165,13 @@ impl<K: Kind> Delegate<K> {
     ///
     /// Returns false for a delegate that was restored from a backup, as its new UID shows. Its original may
     /// be missing only because it has not been restored yet.
-    pub fn is_bound(&self) -> bool {
+    pub(crate) fn is_bound(&self) -> bool {
         self.record.delegate_uid.is_some() && self.record.delegate_uid == self.object.uid()
     }
 
     /// Returns the content for the delegate's annotation, with `delegate_uid` cleared. Once that is written,
     /// deleting the KafkaTopic or KafkaUser in the application's namespace no longer deletes the delegate.
-    pub fn unbound(&self) -> DelegateRecord {
+    pub(crate) fn unbound(&self) -> DelegateRecord {
         DelegateRecord { delegate_uid: None, ..self.record.clone() }
     }
 }
@@ -179,13 +179,13 @@ impl<K: Kind> Delegate<K> {
 /// Returns the name of a new delegate, such as `shop.orders--1a2b3c4d`. No user or broker would choose this
 /// name for the same topic or user, so a `kubectl apply` in the cluster's namespace cannot overwrite the
 /// delegate.
-pub fn delegate_name(cluster: &str, (namespace, name): &ObjectName, kafka_name: &str) -> String {
+pub(crate) fn delegate_name(cluster: &str, (namespace, name): &ObjectName, kafka_name: &str) -> String {
     names::object_name_in(&format!("{cluster}/{kafka_name}"), &format!("{namespace}.{name}"))
 }
 
 /// Returns whether `object` is the [`delegate_name`] of `original` or of another resource in its namespace. A
 /// delegate keeps its name when its original is renamed.
-pub fn is_delegate_name(object: &str, cluster: &str, original: &ObjectName, kafka_name: &str) -> bool {
+pub(crate) fn is_delegate_name(object: &str, cluster: &str, original: &ObjectName, kafka_name: &str) -> bool {
     let former = object.rsplit_once("--").and_then(|(stem, _)| Some(stem.split_once('.')?.1));
     let mut candidates = former.into_iter().chain([original.1.as_str()]);
     candidates

@@ -4,7 +4,7 @@ use kube::core::Status;
 
 /// Why an operation failed.
 #[derive(Debug, thiserror::Error)]
-pub enum Error {
+pub(crate) enum Error {
     /// Another operator replica is, or may be, the leader. Nothing was written.
     #[error("this operator replica is not the leader")]
     NotLeader,
@@ -49,7 +49,7 @@ impl From<kube::Error> for Error {
 impl Error {
     /// Returns whether the error is routine: a lost race, lost leadership, or a deleted object or namespace.
     #[must_use]
-    pub fn is_benign(&self) -> bool {
+    pub(crate) fn is_benign(&self) -> bool {
         matches!(self, Self::NotLeader | Self::Terminating | Self::Conflict | Self::NotFound)
     }
 }
@@ -61,13 +61,13 @@ fn is_rejection(message: &str) -> bool {
 }
 
 /// Returns whether an admission webhook or policy denied a request.
-pub fn is_admission_denial(message: &str) -> bool {
+pub(crate) fn is_admission_denial(message: &str) -> bool {
     message.starts_with("admission webhook") && message.contains("denied the request")
         || message.contains("ValidatingAdmissionPolicy") && message.contains("denied request")
 }
 
 /// Returns whether an apply had an unknown or mistyped field, which the API server reports as status 500.
-pub fn is_malformed_apply(message: &str) -> bool {
+pub(crate) fn is_malformed_apply(message: &str) -> bool {
     message.starts_with("failed to create typed patch object")
 }
 

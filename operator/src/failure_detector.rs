@@ -27,15 +27,15 @@ use crate::clock::Clock;
 use crate::context::Context;
 use crate::state::Handle;
 
-pub use confirmations::Confirmations;
-pub use connections::{ExitedProcess, ProbeOutcome, probe};
+pub(crate) use confirmations::Confirmations;
+pub(crate) use connections::{ExitedProcess, ProbeOutcome, probe};
 
 use connections::Connections;
 use pod_labels::PodLabeler;
 use side_task::SideTask;
 
 /// The failure detector of one cluster.
-pub struct FailureDetector {
+pub(crate) struct FailureDetector {
     handle: Arc<Handle>,
     context: Context,
     clock: Clock,
@@ -55,7 +55,7 @@ pub struct FailureDetector {
 
 impl FailureDetector {
     /// Creates a failure detector that reports exited processes to `gone`.
-    pub fn new(
+    pub(crate) fn new(
         handle: Arc<Handle>,
         context: Context,
         clock: Clock,
@@ -86,13 +86,13 @@ impl FailureDetector {
     }
 
     /// Keeps a connection open to each current broker process, and closes all others.
-    pub fn connect(&mut self) {
+    pub(crate) fn connect(&mut self) {
         self.connections.hold(&self.handle, &self.handle.state().brokers.processes());
     }
 
     /// Closes all connections to brokers. Called when another operator replica becomes the leader, because
     /// brokers authenticate only the leader's key.
-    pub fn disconnect(&mut self) {
+    pub(crate) fn disconnect(&mut self) {
         self.connections.hold(&self.handle, &BTreeMap::new());
     }
 }

@@ -3,7 +3,7 @@
 
 /// Returns the 64-bit FNV-1a hash (draft-eastlake-fnv). It is for change detection and is not cryptographic.
 #[must_use]
-pub fn fnv1a(bytes: &[u8]) -> u64 {
+pub(crate) fn fnv1a(bytes: &[u8]) -> u64 {
     bytes
         .iter()
         .fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3))

@@ -22,7 +22,7 @@ use crate::upgrade_gate::UpgradeGate;
 /// block probes.
 const MAX_CONNECTIONS: usize = 256;
 /// Time allowed for a client to send the request headers.
-pub const HEAD_TIMEOUT: Duration = Duration::from_secs(10);
+pub(crate) const HEAD_TIMEOUT: Duration = Duration::from_secs(10);
 const HTTP: ServerConfig = ServerConfig { head_timeout: HEAD_TIMEOUT, ..ServerConfig::DEFAULT };
 /// Media type of the OpenMetrics text format.
 const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
@@ -30,7 +30,7 @@ const TEXT: &str = "text/plain; charset=utf-8";
 
 /// The state that the endpoints report.
 #[derive(Clone)]
-pub struct Endpoints {
+pub(crate) struct Endpoints {
     /// Whether the operator's required watches, such as those of KafkaClusters, KafkaTopics, Leases and pods,
     /// have finished their initial lists.
     pub synced: watch::Receiver<bool>,
@@ -44,7 +44,7 @@ pub struct Endpoints {
 ///
 /// # Errors
 /// Fails if the address cannot be bound.
-pub async fn serve(address: SocketAddr, endpoints: Endpoints) -> io::Result<SocketAddr> {
+pub(crate) async fn serve(address: SocketAddr, endpoints: Endpoints) -> io::Result<SocketAddr> {
     listen(address, move |stream| {
         let endpoints = endpoints.clone();
         async move {
@@ -58,7 +58,7 @@ pub async fn serve(address: SocketAddr, endpoints: Endpoints) -> io::Result<Sock
 }
 
 /// Returns a builder for HTTP/1 server connections.
-pub fn connection() -> http1::Builder {
+pub(crate) fn connection() -> http1::Builder {
     HTTP.builder()
 }
 
@@ -67,7 +67,7 @@ pub fn connection() -> http1::Builder {
 ///
 /// # Errors
 /// Fails if the address cannot be bound.
-pub async fn listen<F: Future<Output = ()> + Send + 'static>(
+pub(crate) async fn listen<F: Future<Output = ()> + Send + 'static>(
     address: SocketAddr,
     serve_connection: impl Fn(TcpStream) -> F + Clone + Send + 'static,
 ) -> io::Result<SocketAddr> {

@@ -18,7 +18,7 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// This operator's key pair and TLS config. Clones share the same key.
 #[derive(Clone)]
-pub struct Identity {
+pub(crate) struct Identity {
     key: PublicKey,
     tls: Tls,
 }
@@ -28,13 +28,13 @@ impl Identity {
     ///
     /// # Errors
     /// Fails if key generation fails.
-    pub fn new() -> Result<Self, Box<dyn std::error::Error>> {
+    pub(crate) fn new() -> Result<Self, Box<dyn std::error::Error>> {
         let key = KeyPair::generate()?;
         Ok(Self { key: key.public(), tls: Tls::new(&key)? })
     }
 
     /// Returns the public key to publish to brokers.
-    pub fn key(&self) -> PublicKey {
+    pub(crate) fn key(&self) -> PublicKey {
         self.key
     }
 
@@ -42,7 +42,7 @@ impl Identity {
     ///
     /// # Errors
     /// Fails if either side cannot authenticate, or after the timeout.
-    pub async fn authenticate(
+    pub(crate) async fn authenticate(
         &self,
         stream: TcpStream,
         broker: i32,
@@ -68,7 +68,7 @@ impl Identity {
     ///
     /// # Errors
     /// Fails if the peer proves no key, or after the timeout.
-    pub async fn peer_key(&self, stream: TcpStream) -> io::Result<PublicKey> {
+    pub(crate) async fn peer_key(&self, stream: TcpStream) -> io::Result<PublicKey> {
         let name = Tls::server_name().map_err(io::Error::other)?;
         let connector = TlsConnector::from(self.tls.client.clone());
         let stream = timeout(HANDSHAKE_TIMEOUT, connector.connect(name, stream)).await??;

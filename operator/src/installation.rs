@@ -26,7 +26,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Updates the CRDs to this version and assigns them to a Helm release. Helm refuses to install over another
 /// release's CRDs, but upgrades them once they are adopted.
-pub async fn adopt_crds(client: Client, namespace: String, release: String) {
+pub(crate) async fn adopt_crds(client: Client, namespace: String, release: String) {
     while let Err(error) = adopt(&client, &namespace, &release).await {
         tracing::warn!(%error, "failed to adopt the CRDs left by another Helm release; retrying");
         sleep(ADOPTION_RETRY_DELAY).await;
@@ -58,7 +58,7 @@ async fn adopt(client: &Client, namespace: &str, release: &str) -> Result<(), Er
 
 /// Checks that the CRDs are installed and that an operator replica renews the leader Lease, and prints the
 /// result.
-pub async fn check(args: &Args) -> ExitCode {
+pub(crate) async fn check(args: &Args) -> ExitCode {
     match find_leader(args).await {
         Ok(replica) => {
             println!("Milena's CRDs are installed, and the operator replica {replica} is the leader");

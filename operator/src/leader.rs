@@ -30,7 +30,7 @@ use crate::upgrade_gate::UpgradeGate;
 use claim::{Claim, ObservedLease};
 use latency::Latency;
 
-pub use namespaces::NamespaceClaims;
+pub(crate) use namespaces::NamespaceClaims;
 
 /// Label on the Lease of an operator that watches all namespaces.
 const WATCHES_ALL: &str = "milena.dev/watches-all-namespaces";
@@ -47,7 +47,7 @@ const PERIOD: Duration = Duration::from_millis(500);
 const DEADLINE: Duration = Duration::from_secs(10);
 
 /// An operator replica that competes for the leader election Lease.
-pub struct Candidate {
+pub(crate) struct Candidate {
     api: Api<Lease>,
     name: String,
     identity: String,
@@ -70,7 +70,7 @@ pub struct Candidate {
 
 impl Candidate {
     /// Creates a candidate that reports through `leader` whether this replica is the leader.
-    pub fn new(
+    pub(crate) fn new(
         context: &Context,
         identity: String,
         gate: watch::Receiver<UpgradeGate>,
@@ -97,7 +97,7 @@ impl Candidate {
 
     /// Acquires and renews the Lease until `stop`, then releases it so that another replica need not wait.
     /// Returns earlier only if etcd was restored.
-    pub async fn run(mut self, mut stop: watch::Receiver<bool>) {
+    pub(crate) async fn run(mut self, mut stop: watch::Receiver<bool>) {
         let mut ticks = interval(PERIOD);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {

@@ -19,7 +19,7 @@ const MAX_BUFFERED_LINES: usize = 4096;
 ///
 /// # Errors
 /// Fails if the directives cannot be parsed.
-pub fn start(directives: &str, format: LogFormat) -> Result<WorkerGuard, ParseError> {
+pub(crate) fn start(directives: &str, format: LogFormat) -> Result<WorkerGuard, ParseError> {
     let filter = levels::filter(levels::parse(directives)?);
     let lines =
         NonBlockingBuilder::default().buffered_lines_limit(MAX_BUFFERED_LINES).thread_name("milena-log");
@@ -36,7 +36,7 @@ pub fn start(directives: &str, format: LogFormat) -> Result<WorkerGuard, ParseEr
 
 /// Applies the log levels from the `milena.dev/log-levels` annotation of the operator's Lease, on top of
 /// those from `--log`.
-pub fn follow_annotation(text: Option<&str>) {
+pub(crate) fn follow_annotation(text: Option<&str>) {
     match text.filter(|text| !text.trim().is_empty()).map(levels::parse).transpose() {
         Ok(wanted) => {
             levels::change(|levels| *levels = wanted.unwrap_or_default());

@@ -19,7 +19,7 @@ use resources::{Resources, Snapshot};
 
 /// Labels of a reconcile.
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
-pub struct ReconcileLabels {
+pub(crate) struct ReconcileLabels {
     /// Name of the controller, such as `cluster` or `partitions`.
     pub controller: &'static str,
     /// `ok` or `error`.
@@ -28,7 +28,7 @@ pub struct ReconcileLabels {
 
 /// Labels of a write to the API server.
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
-pub struct WriteLabels {
+pub(crate) struct WriteLabels {
     /// HTTP method.
     pub method: String,
     /// Plural resource name with its subresource, such as `kafkatopics/status`.
@@ -37,21 +37,21 @@ pub struct WriteLabels {
 
 /// Labels of a watch event.
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
-pub struct WatchLabels {
+pub(crate) struct WatchLabels {
     /// Plural resource name.
     pub resource: String,
 }
 
 /// Labels of an Event about topics or partitions.
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
-pub struct EventLabels {
+pub(crate) struct EventLabels {
     /// The Event's reason.
     pub reason: &'static str,
 }
 
 /// Labels of a leader change.
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
-pub struct ElectionLabels {
+pub(crate) struct ElectionLabels {
     /// The reason for the leader change, such as `LeadersElected`, `LeadersRestarted` or `PartitionsOffline`.
     /// The reasons `PossibleLoss` and `UncleanElection` mean that records may have been lost.
     pub reason: &'static str,
@@ -59,7 +59,7 @@ pub struct ElectionLabels {
 
 /// Labels of a cluster.
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
-pub struct ClusterLabels {
+pub(crate) struct ClusterLabels {
     /// Namespace of the KafkaCluster.
     pub namespace: String,
     /// Name of the KafkaCluster, kept for compatibility with earlier releases. Prefer `kafka_cluster`,
@@ -89,7 +89,7 @@ struct Partitions {
 
 /// The operator's metrics. Clones share the same values.
 #[derive(Clone, Debug, Default)]
-pub struct Metrics {
+pub(crate) struct Metrics {
     reconciles: Family<ReconcileLabels, Counter>,
     reconcile_times: Family<[(&'static str, &'static str); 1], TimeHistogram>,
     /// Time from detecting the need for an election until the API server has stored the new leaders.
@@ -109,30 +109,30 @@ pub struct Metrics {
 
 impl Metrics {
     /// Counts one reconcile of `controller`.
-    pub fn record_reconcile(&self, controller: &'static str, ok: bool, took: Duration) {
+    pub(crate) fn record_reconcile(&self, controller: &'static str, ok: bool, took: Duration) {
         self.reconcile_times.get_or_create(&[("controller", controller)]).observe(took);
         let result = if ok { "ok" } else { "error" };
         self.reconciles.get_or_create(&ReconcileLabels { controller, result }).inc();
     }
 
     /// Counts one write to the API server.
-    pub fn record_write(&self, method: &str, resource: &str) {
+    pub(crate) fn record_write(&self, method: &str, resource: &str) {
         let labels = WriteLabels { method: method.to_owned(), resource: resource.to_owned() };
         self.writes.get_or_create(&labels).inc();
     }
 
     /// Counts one watch event.
-    pub fn record_watch_event(&self, resource: &str) {
+    pub(crate) fn record_watch_event(&self, resource: &str) {
         self.watched.get_or_create(&WatchLabels { resource: resource.to_owned() }).inc();
     }
 
     /// Counts one Event about topics or partitions, such as an election, a restart or data loss.
-    pub fn record_event(&self, reason: Reason) {
+    pub(crate) fn record_event(&self, reason: Reason) {
         self.notes.get_or_create(&EventLabels { reason: reason.as_str() }).inc();
     }
 
     /// Counts partitions whose leader changed.
-    pub fn record_elections(&self, reason: Reason, partitions: usize) {
+    pub(crate) fn record_elections(&self, reason: Reason, partitions: usize) {
         let partitions = u64::try_from(partitions).unwrap_or(u64::MAX);
         self.elections.get_or_create(&ElectionLabels { reason: reason.as_str() }).inc_by(partitions);
         if reason == Reason::UncleanElection {
@@ -142,7 +142,7 @@ impl Metrics {
 
     /// Sets a cluster's total, offline and under-replicated partition counts. None removes all gauges of the
     /// cluster.
-    pub fn set_partition_counts(&self, namespace: &str, cluster: &str, counts: Option<[i32; 3]>) {
+    pub(crate) fn set_partition_counts(&self, namespace: &str, cluster: &str, counts: Option<[i32; 3]>) {
         let labels = ClusterLabels::named(namespace, cluster);
         let Partitions { all, offline, under_replicated, held, moving, to_move, bytes_to_move } =
             &self.partitions;
@@ -159,14 +159,14 @@ impl Metrics {
 
     /// Sets the number of partitions that are on hold until their latest state is recovered after an etcd
     /// restore.
-    pub fn set_held_partitions(&self, namespace: &str, cluster: &str, held: i32) {
+    pub(crate) fn set_held_partitions(&self, namespace: &str, cluster: &str, held: i32) {
         let labels = ClusterLabels::named(namespace, cluster);
         self.partitions.held.get_or_create(&labels).set(i64::from(held));
     }
 
     /// Sets the reassignment gauges. `counts` holds the number of partitions being reassigned, the number of
     /// replicas queued for reassignment, and the bytes that new replicas still have to copy.
-    pub fn set_reassignment_counts(&self, namespace: &str, cluster: &str, counts: [i64; 3]) {
+    pub(crate) fn set_reassignment_counts(&self, namespace: &str, cluster: &str, counts: [i64; 3]) {
         let labels = ClusterLabels::named(namespace, cluster);
         let Partitions { moving, to_move, bytes_to_move, .. } = &self.partitions;
         for (family, count) in [moving, to_move, bytes_to_move].into_iter().zip(counts) {
@@ -178,7 +178,7 @@ impl Metrics {
     ///
     /// # Errors
     /// Fails if formatting fails.
-    pub fn encode(&self) -> Result<String, fmt::Error> {
+    pub(crate) fn encode(&self) -> Result<String, fmt::Error> {
         let mut registry = Registry::with_prefix("milena_operator");
         registry.register("reconciles", "Reconciles, by controller and result", self.reconciles.clone());
         registry.register(

@@ -43,7 +43,7 @@ const RECONCILE_BACKOFF: ExponentialBuilder = ExponentialBuilder::new()
 const FIRST_PLAN_WAIT: Duration = Duration::from_millis(50);
 
 /// Reconciles the mirrors of one cluster until the cluster is gone or the operator stops.
-pub async fn run(handle: Arc<Handle>, context: Context, clock: Clock) {
+pub(crate) async fn run(handle: Arc<Handle>, context: Context, clock: Clock) {
     while context.wait_until_active().await && context.wait_for_mirror_cache().await && !handle.is_closed() {
         let mut task = Task {
             handle: &handle,

@@ -49,7 +49,7 @@ use policy::{NamespaceMetadata, Namespaces, Permit, Policy};
 use secret::UserSecrets;
 use write::{Outcome, Writer};
 
-pub use plan::Rejection;
+pub(crate) use plan::Rejection;
 
 /// Minimum interval between reconciles. Each reconcile covers all of a cluster's topics and users in other
 /// namespaces, so changes are batched.
@@ -63,7 +63,7 @@ const CONNECT_BATCH: usize = 256;
 
 /// Starts a task for each cluster that has topics or users in other namespaces, or still has their delegates
 /// (the copies in the cluster's own namespace).
-pub async fn run(clusters: Arc<Clusters>, connects: Arc<Cache<KafkaConnect>>, context: Context) {
+pub(crate) async fn run(clusters: Arc<Clusters>, connects: Arc<Cache<KafkaConnect>>, context: Context) {
     let labels = Arc::new(LabelWatch::default());
     loop {
         for delegate_cache in clusters.delegates.opened().await {
@@ -87,7 +87,7 @@ pub async fn run(clusters: Arc<Clusters>, connects: Arc<Cache<KafkaConnect>>, co
 ///
 /// # Errors
 /// Fails if the request to the API server fails.
-pub async fn check_namespace(
+pub(crate) async fn check_namespace(
     context: &Context,
     name: &ObjectName,
     cluster: Option<Arc<KafkaCluster>>,

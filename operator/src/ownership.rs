@@ -23,7 +23,7 @@ use crate::api::{MANAGER, with_timeout};
 use crate::context::Context;
 use crate::error::Error;
 
-pub use foreign_metadata::ForeignMetadata;
+pub(crate) use foreign_metadata::ForeignMetadata;
 
 /// EndpointSlice label that names its controller.
 const SLICE_MANAGED_BY: &str = "endpointslice.kubernetes.io/managed-by";
@@ -31,7 +31,7 @@ const SLICE_MANAGED_BY: &str = "endpointslice.kubernetes.io/managed-by";
 /// The custom resource that should own a Kubernetes object, and the KafkaCluster that the object is created
 /// for.
 #[derive(Clone, Debug)]
-pub struct Owner {
+pub(crate) struct Owner {
     /// The namespace of the object, its owner and the cluster.
     pub namespace: String,
     /// Name of the KafkaCluster.
@@ -42,7 +42,7 @@ pub struct Owner {
 
 /// The relation of an object to a KafkaCluster or KafkaUser.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Claim {
+pub(crate) enum Claim {
     /// The object has an owner reference to the KafkaCluster or KafkaUser.
     Own,
     /// The object was created for a KafkaCluster or KafkaUser of the same name. It has no owner, or its owner
@@ -53,7 +53,7 @@ pub enum Claim {
 }
 
 /// Returns whether an object belongs to an owner, is an orphan that the owner may adopt, or is foreign.
-pub fn classify(object: &ObjectMeta, owner: &Owner) -> Claim {
+pub(crate) fn classify(object: &ObjectMeta, owner: &Owner) -> Claim {
     let owners = || object.owner_references.iter().flatten();
     if owners().any(|one| one.uid == owner.reference.uid) {
         return Claim::Own;
@@ -68,7 +68,7 @@ pub fn classify(object: &ObjectMeta, owner: &Owner) -> Claim {
 }
 
 /// Returns whether an object's labels say that the operator or a broker created it for this cluster.
-pub fn is_created_for(object: &ObjectMeta, cluster: &str) -> bool {
+pub(crate) fn is_created_for(object: &ObjectMeta, cluster: &str) -> bool {
     label(object, names::CLUSTER) == Some(cluster)
         && (label(object, names::MANAGED_BY) == Some(MANAGER) || label(object, names::BROKER).is_some())
         // Exclude EndpointSlices that Kubernetes manages. They have the same labels, because Kubernetes
@@ -79,7 +79,7 @@ pub fn is_created_for(object: &ObjectMeta, cluster: &str) -> bool {
 /// Returns whether an object is one of a cluster's optional objects, such as the ZooKeeper Service, which the
 /// operator deletes when the spec no longer needs them. Both the labels and the name must match, because a
 /// user's copy of such an object has the same labels and must not be deleted.
-pub fn is_optional_part(plural: &str, object: &ObjectMeta) -> bool {
+pub(crate) fn is_optional_part(plural: &str, object: &ObjectMeta) -> bool {
     let (Some(cluster), Some(name)) = (label(object, names::CLUSTER), object.name.as_deref()) else {
         return false;
     };
@@ -101,13 +101,13 @@ pub fn is_optional_part(plural: &str, object: &ObjectMeta) -> bool {
 
 /// Returns whether the operator would have set this owner reference: it points to a Milena custom resource or
 /// to a backup Secret.
-pub fn is_set_by_operator(owner: &OwnerReference) -> bool {
+pub(crate) fn is_set_by_operator(owner: &OwnerReference) -> bool {
     owner.api_version.split_once('/').is_some_and(|(group, _)| group == GROUP)
         || owner.kind == "Secret" && owner.name.ends_with("-copies")
 }
 
 /// Returns the `wanted` owners, followed by the `present` owners that have a different kind or name.
-pub fn with_owners(present: &[OwnerReference], wanted: &[OwnerReference]) -> Vec<OwnerReference> {
+pub(crate) fn with_owners(present: &[OwnerReference], wanted: &[OwnerReference]) -> Vec<OwnerReference> {
     let others = present.iter().filter(|one| !wanted.iter().any(|new| has_same_name(one, new)));
     wanted.iter().chain(others).cloned().collect()
 }
@@ -125,7 +125,7 @@ fn label<'a>(object: &'a ObjectMeta, name: &str) -> Option<&'a str> {
 ///
 /// # Errors
 /// [`Error::Conflict`] if the object has changed in the meantime, or if the KafkaCluster is terminating.
-pub async fn adopt(
+pub(crate) async fn adopt(
     context: &Context,
     kind: &ApiResource,
     name: &str,
@@ -160,7 +160,7 @@ pub async fn adopt(
 
 /// Removes the owner references that the operator set, so that Kubernetes does not garbage collect the
 /// object.
-pub async fn release(
+pub(crate) async fn release(
     context: &Context,
     kind: &ApiResource,
     namespace: &str,

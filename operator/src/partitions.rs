@@ -57,7 +57,7 @@ const LONGEST_WAIT: Duration = Duration::from_secs(60);
 const EXIT_QUEUE_CAPACITY: usize = 1024;
 
 /// Reconciles one cluster's topics and partitions until the cluster is gone or the operator stops.
-pub async fn run(handle: Arc<Handle>, context: Context, clock: Clock) {
+pub(crate) async fn run(handle: Arc<Handle>, context: Context, clock: Clock) {
     let (report_exit, exits) = mpsc::channel(EXIT_QUEUE_CAPACITY);
     let (events, write_events) = Events::new(context.clone());
     let statuses = Arc::new(Statuses::default());

@@ -20,7 +20,7 @@ use crate::watch::{ObjectName, name_of};
 const STANDBY_INTERVAL: Duration = Duration::from_secs(10);
 
 /// When to reconcile again if nothing changes.
-pub enum Requeue {
+pub(crate) enum Requeue {
     /// Reconcile again after this delay, and reset the back-off.
     After(Duration),
     /// Reconcile again after the next back-off delay.
@@ -29,7 +29,7 @@ pub enum Requeue {
 
 /// Reconciles one Kubernetes object. Each object has its own reconciler, which lives as long as the object
 /// and can keep state between reconciles.
-pub trait Reconciler: Send + 'static {
+pub(crate) trait Reconciler: Send + 'static {
     /// The reconciled type.
     type Object: Object;
     /// Value of the `controller` field in logs.
@@ -46,13 +46,13 @@ pub trait Reconciler: Send + 'static {
 }
 
 /// Returns the span of one reconcile. It has no parent, because kube's span repeats the object's name.
-pub fn span(controller: &'static str, (namespace, name): &ObjectName) -> Span {
+pub(crate) fn span(controller: &'static str, (namespace, name): &ObjectName) -> Span {
     tracing::info_span!(parent: None, "reconcile", controller, namespace, name)
 }
 
 /// Starts a controller that reconciles each object of `cache` whenever `triggers` yields it. `triggers` must also yield
 /// removed objects, so that their reconcilers are dropped. `create` returns the reconciler for a new object.
-pub fn spawn<R: Reconciler>(
+pub(crate) fn spawn<R: Reconciler>(
     cache: Arc<Cache<R::Object>>,
     triggers: impl Stream<Item = Arc<R::Object>> + Send + 'static,
     create: impl Fn(&Arc<R::Object>) -> R + Send + Sync + 'static,

@@ -17,7 +17,7 @@ use crate::watch::trim;
 
 /// A one-time request that a user made through an annotation, and that the operator has handled fully or in
 /// part.
-pub struct HandledRequest<'a> {
+pub(crate) struct HandledRequest<'a> {
     /// Namespace of the object.
     pub namespace: &'a str,
     /// Name of the object.
@@ -41,7 +41,7 @@ pub struct HandledRequest<'a> {
 ///
 /// # Errors
 /// [`Error::Conflict`] if the annotation has changed in the meantime.
-pub async fn finish<K>(context: &Context, done: &HandledRequest<'_>) -> Result<K, Error>
+pub(crate) async fn finish<K>(context: &Context, done: &HandledRequest<'_>) -> Result<K, Error>
 where
     K: HasCompletedRequests + Clone + DeserializeOwned + Debug,
 {

@@ -80,7 +80,7 @@ struct Server {
 ///
 /// # Errors
 /// Fails if the address cannot be bound.
-pub async fn serve(
+pub(crate) async fn serve(
     address: SocketAddr,
     pod_ip: IpAddr,
     context: &Context,

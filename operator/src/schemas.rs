@@ -45,7 +45,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(2);
 
 /// Starts the KafkaSchema controller. If the KafkaSchema CRD or the RBAC permissions for it are missing, the
 /// rest of the operator keeps working.
-pub fn start(context: &Context, clusters: &Arc<Clusters>, claimed: &NamespaceClaims, clock: Clock) {
+pub(crate) fn start(context: &Context, clusters: &Arc<Clusters>, claimed: &NamespaceClaims, clock: Clock) {
     let (schemas, keys) = (Cache::<KafkaSchema>::watch(context), Arc::new(Cache::<ClusterKey>::default()));
     tokio::spawn(enqueue_clusters(Arc::clone(&schemas), Arc::clone(&keys)));
     let (context, clusters, claimed) = (context.clone(), Arc::clone(clusters), claimed.clone());

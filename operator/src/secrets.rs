@@ -1,6 +1,6 @@
 //! Reads and writes Secrets by name. The operator never lists the content of all Secrets.
 
-pub mod rbac;
+pub(crate) mod rbac;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -20,11 +20,11 @@ use crate::ownership::{Claim, Owner, classify, with_owners};
 use crate::watch::LAST_APPLIED;
 
 /// Polling interval for user-provided Secrets, which are not watched.
-pub const POLL_INTERVAL: Duration = Duration::from_secs(15);
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_secs(15);
 
 /// The purpose of a Secret that the operator created, stored in its component label.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Component {
+pub(crate) enum Component {
     /// The listener config for brokers.
     Listeners,
     /// The cluster CA.
@@ -39,11 +39,11 @@ pub enum Component {
 
 impl Component {
     /// All components.
-    pub const ALL: [Self; 5] =
+    pub(crate) const ALL: [Self; 5] =
         [Self::Listeners, Self::Authority, Self::CaHistory, Self::Credentials, Self::User];
 
     /// Returns the label value.
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Listeners => "listeners",
             Self::Authority => "authority",
@@ -55,14 +55,14 @@ impl Component {
 
     /// Returns whether a Secret of this kind must be kept for as long as the brokers' data volumes exist.
     /// [`crate::cluster_identity`] sets the owner references of such Secrets accordingly.
-    pub fn lives_with_volumes(self) -> bool {
+    pub(crate) fn lives_with_volumes(self) -> bool {
         matches!(self, Self::Authority | Self::Credentials)
     }
 }
 
 /// The cached metadata of a Secret that the operator created.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct SecretMetadata {
+pub(crate) struct SecretMetadata {
     /// UID of the Secret.
     pub uid: String,
     /// The Secret's resourceVersion.
@@ -78,12 +78,12 @@ pub struct SecretMetadata {
 
 impl SecretMetadata {
     /// Returns whether the Secret has changed since this resourceVersion.
-    pub fn is_newer_than(&self, version: &str) -> bool {
+    pub(crate) fn is_newer_than(&self, version: &str) -> bool {
         self.version.parse::<u64>().ok() > version.parse().ok()
     }
 
     /// Extracts the fields that the operator caches from a Secret's metadata.
-    pub fn of(metadata: &ObjectMeta) -> Self {
+    pub(crate) fn of(metadata: &ObjectMeta) -> Self {
         let label = metadata.labels.as_ref().and_then(|labels| labels.get(names::COMPONENT));
         let owner = metadata.owner_references.iter().flatten().next().map(|owner| owner.uid.clone());
         let annotations = metadata.annotations.as_ref();
@@ -98,7 +98,7 @@ impl SecretMetadata {
 }
 
 /// The desired state of a Secret.
-pub struct DesiredSecret<'a> {
+pub(crate) struct DesiredSecret<'a> {
     /// Name of the Secret.
     pub name: &'a str,
     /// Purpose of the Secret.
@@ -113,7 +113,7 @@ pub struct DesiredSecret<'a> {
 impl Owner {
     /// Returns whether a Secret belongs to this owner, may be adopted by it, or is foreign. It also checks
     /// `component`, so that a KafkaUser named like the CA Secret cannot adopt that Secret.
-    pub fn claim(&self, secret: &Secret, component: Component) -> Claim {
+    pub(crate) fn claim(&self, secret: &Secret, component: Component) -> Claim {
         let is_component = secret.labels().get(names::COMPONENT).is_some_and(|one| one == component.name());
         match classify(&secret.metadata, self) {
             Claim::Orphan if !is_component => Claim::Foreign,
@@ -162,19 +162,19 @@ impl Owner {
 }
 
 /// Returns the value of a Secret key as text.
-pub fn text(secret: &Secret, key: &str) -> Option<String> {
+pub(crate) fn text(secret: &Secret, key: &str) -> Option<String> {
     let bytes = secret.data.as_ref()?.get(key)?;
     String::from_utf8(bytes.0.clone()).ok()
 }
 
 /// Returns whether a Secret has no data.
-pub fn is_empty(secret: &Secret) -> bool {
+pub(crate) fn is_empty(secret: &Secret) -> bool {
     secret.data.as_ref().is_none_or(BTreeMap::is_empty)
 }
 
 /// Returns the error for a Secret whose name a resource of this `kind` needs. Only an empty Secret is safe to
 /// delete: any other may be the only copy of a password or a CA.
-pub fn name_taken(found: &Secret, kind: &str) -> Error {
+pub(crate) fn name_taken(found: &Secret, kind: &str) -> Error {
     let delete = if is_empty(found) { "it is empty, so delete it, or " } else { "" };
     let remedy = match kind {
         "KafkaUser" => "rename the KafkaUser, and keep its user name in spec.userName",
@@ -187,25 +187,25 @@ pub fn name_taken(found: &Secret, kind: &str) -> Error {
 }
 
 /// The Secrets of one namespace.
-pub struct Secrets<'a> {
+pub(crate) struct Secrets<'a> {
     context: &'a Context,
     api: Api<Secret>,
 }
 
 impl<'a> Secrets<'a> {
     /// Creates a client for this namespace.
-    pub fn new(context: &'a Context, namespace: &str) -> Self {
+    pub(crate) fn new(context: &'a Context, namespace: &str) -> Self {
         Self { context, api: Api::namespaced(context.client.clone(), namespace) }
     }
 
     /// Reads a Secret from the API server.
-    pub async fn get(&self, name: &str) -> Result<Option<Secret>, Error> {
+    pub(crate) async fn get(&self, name: &str) -> Result<Option<Secret>, Error> {
         with_timeout(self.api.get_opt(name)).await
     }
 
     /// Creates a Secret, or replaces the content of the Secret that was `found`. Returns [`Error::Conflict`]
     /// if it has changed since.
-    pub async fn put(
+    pub(crate) async fn put(
         &self,
         found: Option<&Secret>,
         owner: &Owner,
@@ -225,7 +225,7 @@ impl<'a> Secrets<'a> {
     }
 
     /// Sets the owner of a Secret without changing its content.
-    pub async fn adopt(&self, found: &Secret, owner: &Owner) -> Result<Secret, Error> {
+    pub(crate) async fn adopt(&self, found: &Secret, owner: &Owner) -> Result<Secret, Error> {
         self.context.may_write()?;
         let parameters = PostParams { field_manager: Some(MANAGER.to_owned()), ..PostParams::default() };
         let mut secret = found.clone();
@@ -235,7 +235,7 @@ impl<'a> Secrets<'a> {
     }
 
     /// Creates the empty credentials Secret, to which brokers and the operator add one entry per user.
-    pub async fn create_credentials(&self, cluster: &Owner) -> Result<(), Error> {
+    pub(crate) async fn create_credentials(&self, cluster: &Owner) -> Result<(), Error> {
         let name = names::credentials_secret(&cluster.cluster);
         let wanted = DesiredSecret {
             name: &name,
@@ -250,7 +250,7 @@ impl<'a> Secrets<'a> {
     }
 
     /// Applies a merge patch and returns the new resourceVersion.
-    pub async fn patch(&self, name: &str, change: Value) -> Result<String, Error> {
+    pub(crate) async fn patch(&self, name: &str, change: Value) -> Result<String, Error> {
         self.context.may_write()?;
         let parameters = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
         // Only request the metadata, because the content can be a megabyte.
@@ -259,7 +259,7 @@ impl<'a> Secrets<'a> {
     }
 
     /// Deletes a Secret if it still has this UID. A missing Secret is not an error.
-    pub async fn delete(&self, name: &str, uid: Option<String>) -> Result<(), Error> {
+    pub(crate) async fn delete(&self, name: &str, uid: Option<String>) -> Result<(), Error> {
         self.context.may_write()?;
         let parameters = DeleteParams::default().preconditions(Preconditions { uid, resource_version: None });
         match with_timeout(self.api.delete(name, &parameters)).await {

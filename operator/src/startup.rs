@@ -44,7 +44,7 @@ use crate::watch::{Change, Watch, deliver};
 /// - `ended` if a watched CRD is deleted
 ///
 /// Also starts the check that opens `gate`.
-pub fn start(
+pub(crate) fn start(
     context: &Context,
     synced: Sender<bool>,
     users_synced: Sender<bool>,

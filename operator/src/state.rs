@@ -3,8 +3,8 @@
 //! There are no event queues. A watch updates the state and wakes a task, and a task that was busy sees all
 //! changes at once.
 
-pub mod backup_format;
-pub mod backup_ledger;
+pub(crate) mod backup_format;
+pub(crate) mod backup_ledger;
 mod external_routes;
 mod isr_proposals;
 mod partitions;
@@ -39,15 +39,15 @@ use isr_proposals::IsrProposals;
 use partitions::ChunkIndex;
 use write_responses::Deletions;
 
-pub use external_routes::{SERVICE_NAME_LABEL, broker_port};
-pub use partitions::{CONCURRENT_WRITES, Versions};
-pub use summary::{Summary, summarize};
+pub(crate) use external_routes::{SERVICE_NAME_LABEL, broker_port};
+pub(crate) use partitions::{CONCURRENT_WRITES, Versions};
+pub(crate) use summary::{Summary, summarize};
 
 /// The plural resource name and the name of an object that a cluster owns.
-pub type OwnedName = (String, String);
+pub(crate) type OwnedName = (String, String);
 
 /// The cached state of one cluster.
-pub struct State {
+pub(crate) struct State {
     /// The KafkaCluster with the spec that is in effect. None if only resources that refer to it, or its
     /// leftover objects, exist.
     pub cluster: Option<Arc<KafkaCluster>>,
@@ -107,7 +107,7 @@ impl State {
     }
 
     /// Stores a KafkaMirror from a watch or a write response, unless a newer version is cached.
-    pub fn apply_mirror(&mut self, mirror: KafkaMirror) {
+    pub(crate) fn apply_mirror(&mut self, mirror: KafkaMirror) {
         if self
             .mirrors
             .get(&mirror.name_any())
@@ -138,7 +138,7 @@ impl State {
 }
 
 /// A shared handle to one cluster's state and tasks.
-pub struct Handle {
+pub(crate) struct Handle {
     /// Namespace and name of the KafkaCluster.
     pub name: ObjectName,
     state: Mutex<State>,
@@ -161,7 +161,7 @@ pub struct Handle {
 
 impl Handle {
     /// Creates the handle of a cluster without any cached state.
-    pub fn new(name: ObjectName) -> Self {
+    pub(crate) fn new(name: ObjectName) -> Self {
         let state = State {
             cluster: None,
             requested: None,
@@ -200,19 +200,19 @@ impl Handle {
 
     /// Returns whether the KafkaCluster and all its objects are gone, in which case the cluster's tasks must
     /// end.
-    pub fn is_closed(&self) -> bool {
+    pub(crate) fn is_closed(&self) -> bool {
         self.state().closed
     }
 
     /// Locks the state. The guard must not be held across an await.
-    pub fn state(&self) -> MutexGuard<'_, State> {
+    pub(crate) fn state(&self) -> MutexGuard<'_, State> {
         // Ignore poisoning. The data is plain state that the watches keep correcting.
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// All clusters.
-pub struct Clusters {
+pub(crate) struct Clusters {
     /// Topics and users in a different namespace than their cluster.
     pub delegates: DelegateRegistry,
     /// The work queue of the KafkaUser reconciler. A cluster's key is enqueued whenever its users must be
@@ -240,7 +240,7 @@ enum Wake {
 
 impl Clusters {
     /// Returns an empty set of clusters. `begin` is called when a cluster is first seen.
-    pub fn new(clock: Clock, begin: impl Fn(Arc<Handle>) + Send + Sync + 'static) -> Self {
+    pub(crate) fn new(clock: Clock, begin: impl Fn(Arc<Handle>) + Send + Sync + 'static) -> Self {
         Self {
             delegates: DelegateRegistry::default(),
             user_queue: Arc::default(),
@@ -251,17 +251,17 @@ impl Clusters {
     }
 
     /// Returns a cluster's handle, if it has any cached state.
-    pub fn find(&self, name: &ObjectName) -> Option<Arc<Handle>> {
+    pub(crate) fn find(&self, name: &ObjectName) -> Option<Arc<Handle>> {
         self.handles.lock().unwrap_or_else(PoisonError::into_inner).get(name).cloned()
     }
 
     /// Returns the handles of all clusters that have any cached state.
-    pub fn handles(&self) -> Vec<Arc<Handle>> {
+    pub(crate) fn handles(&self) -> Vec<Arc<Handle>> {
         self.handles.lock().unwrap_or_else(PoisonError::into_inner).values().cloned().collect()
     }
 
     /// Returns the namespaces in which a cluster has any cached state, including the Secrets of a deleted cluster.
-    pub fn namespaces(&self) -> BTreeSet<String> {
+    pub(crate) fn namespaces(&self) -> BTreeSet<String> {
         let handles = self.handles.lock().unwrap_or_else(PoisonError::into_inner);
         handles.keys().map(|(namespace, _)| namespace.clone()).collect()
     }
@@ -321,7 +321,7 @@ impl Clusters {
     }
 
     /// Handles a change of a KafkaCluster.
-    pub fn cluster(&self, change: Change<KafkaCluster>) {
+    pub(crate) fn cluster(&self, change: Change<KafkaCluster>) {
         let (name, object) = match change {
             Change::Applied(object) | Change::Found(object) => {
                 (name_of(&object), Some(Arc::new(object.with_open_requests())))
@@ -342,7 +342,7 @@ impl Clusters {
     }
 
     /// Handles a change of an owned object of the kind `plural`.
-    pub fn owned(&self, plural: &str, change: Change<DynamicObject>) {
+    pub(crate) fn owned(&self, plural: &str, change: Change<DynamicObject>) {
         let deletion = Deletions::of(&change);
         let Some((cluster, name, object)) = split_change(change, cluster_label) else { return };
         self.change(&cluster, |state| {
@@ -358,7 +358,7 @@ impl Clusters {
     }
 
     /// Handles a change of a KafkaUser.
-    pub fn user(&self, change: Change<KafkaUser>) {
+    pub(crate) fn user(&self, change: Change<KafkaUser>) {
         let Some(change) = self.delegates.record_change(change) else { return };
         let Some((cluster, name, user)) = split_change(change, |user| Some(user.cluster_name().to_owned()))
         else {
@@ -375,7 +375,7 @@ impl Clusters {
     }
 
     /// Handles a change of a KafkaMirror. A status-only change wakes no task.
-    pub fn mirror(&self, change: Change<KafkaMirror>) {
+    pub(crate) fn mirror(&self, change: Change<KafkaMirror>) {
         let Some((cluster, name, mirror)) = split_change(change, |mirror| Some(mirror.spec.cluster.clone()))
         else {
             return;
@@ -399,7 +399,7 @@ impl Clusters {
     }
 
     /// Handles a change of a Secret that the operator created. The content is not cached.
-    pub fn secret(&self, change: Change<PartialObjectMeta<Secret>>) {
+    pub(crate) fn secret(&self, change: Change<PartialObjectMeta<Secret>>) {
         let deletion = Deletions::of(&change);
         let Some((cluster, name, secret)) = split_change(change, cluster_label) else { return };
         self.change(&cluster, |state| {
@@ -425,7 +425,7 @@ impl Clusters {
     }
 
     /// Handles a change of a KafkaTopic.
-    pub fn topic(&self, change: Change<KafkaTopic>) {
+    pub(crate) fn topic(&self, change: Change<KafkaTopic>) {
         let Some(change) = self.delegates.record_change(change) else { return };
         let removal =
             if matches!(change, Change::Deleted(_)) { Removal::Seen } else { Removal::FoundMissing };
@@ -454,7 +454,7 @@ impl Clusters {
     }
 
     /// Handles a change of a KafkaPartitions object.
-    pub fn chunk(&self, change: Change<KafkaPartitions>) {
+    pub(crate) fn chunk(&self, change: Change<KafkaPartitions>) {
         let version = if let Change::Deleted(object) = &change { object.resource_version() } else { None };
         let deletion = Deletions::of(&change);
         let Some((cluster, name, chunk)) = split_change(change, |chunk| Some(chunk.spec.cluster.clone()))
@@ -484,7 +484,7 @@ impl Clusters {
     }
 
     /// Handles a change of a broker's Lease. A renewal wakes no task.
-    pub fn lease(&self, change: Change<Lease>) {
+    pub(crate) fn lease(&self, change: Change<Lease>) {
         if matches!(change, Change::Broken) {
             return self.leases_broken();
         }
@@ -516,7 +516,7 @@ impl Clusters {
     }
 
     /// Handles a change of a broker's pod.
-    pub fn pod(&self, change: Change<Pod>) {
+    pub(crate) fn pod(&self, change: Change<Pod>) {
         let now = self.clock.now();
         let Some((cluster, name, pod)) = split_change(change, cluster_label) else { return };
         self.change(&cluster, |state| {
@@ -555,7 +555,7 @@ fn split_change<K: Resource>(
 }
 
 /// Returns the KafkaCluster name from an object's label.
-pub fn cluster_label<K: Resource>(object: &K) -> Option<String> {
+pub(crate) fn cluster_label<K: Resource>(object: &K) -> Option<String> {
     object.labels().get(milena_crds::names::CLUSTER).cloned()
 }
 

@@ -16,7 +16,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Whether this replica may become ready and lead.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum UpgradeGate {
+pub(crate) enum UpgradeGate {
     /// The operator has not listed the brokers yet.
     Unchecked,
     /// Unsupported brokers are running. The message names their clusters and the remedy.
@@ -26,7 +26,7 @@ pub enum UpgradeGate {
 }
 
 /// Updates `gate` until it is open.
-pub async fn run(
+pub(crate) async fn run(
     clusters: Arc<Clusters>,
     mut leases_listed: Receiver<bool>,
     mut synced: Receiver<bool>,

@@ -7,11 +7,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// The clusters that are currently allowed to upgrade. Clones share the same state.
 #[derive(Clone, Debug, Default)]
-pub struct UpgradeSlots(Arc<Mutex<BTreeSet<String>>>);
+pub(crate) struct UpgradeSlots(Arc<Mutex<BTreeSet<String>>>);
 
 /// One cluster's permission to upgrade, which is released on drop.
 #[derive(Debug)]
-pub struct UpgradeSlot {
+pub(crate) struct UpgradeSlot {
     slots: UpgradeSlots,
     cluster: String,
 }
@@ -21,7 +21,7 @@ impl UpgradeSlots {
     ///
     /// # Errors
     /// Returns the clusters that are upgrading.
-    pub fn take(&self, cluster: String, most: u32) -> Result<UpgradeSlot, Vec<String>> {
+    pub(crate) fn take(&self, cluster: String, most: u32) -> Result<UpgradeSlot, Vec<String>> {
         let mut all = self.lock();
         if u32::try_from(all.len()).unwrap_or(u32::MAX) >= most {
             return Err(all.iter().cloned().collect());

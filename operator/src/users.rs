@@ -42,7 +42,7 @@ use certificate::Signer;
 use credentials::Entries;
 use decide::{Step, UserProblem};
 
-pub use password::{jaas_config, read_password};
+pub(crate) use password::{jaas_config, read_password};
 
 /// Maximum number of users reconciled concurrently.
 const CONCURRENT_USERS: usize = 16;
@@ -75,7 +75,7 @@ struct Observed {
 }
 
 /// Starts the controller. `secrets_listed` has the namespaces whose Secrets have been listed.
-pub fn start(
+pub(crate) fn start(
     clusters: &Arc<Clusters>,
     claimed: &NamespaceClaims,
     secrets_listed: Receiver<BTreeSet<String>>,

@@ -21,7 +21,7 @@ use serde::de::DeserializeOwned;
 use crate::{crds::CrdTracker, metrics::Metrics};
 
 /// The annotation in which kubectl stores the last applied configuration.
-pub const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
+pub(crate) const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
 /// Timeout of one watch request. A silently dropped connection is detected when it expires.
 const WATCH_SECONDS: u32 = 30;
@@ -36,11 +36,11 @@ const REFUSED_WATCH_DELAY: Duration = Duration::from_secs(10);
 const REJECTION_GRACE_PERIOD: Duration = Duration::from_secs(30);
 
 /// Namespace and name of an object.
-pub type ObjectName = (String, String);
+pub(crate) type ObjectName = (String, String);
 
 /// A change of one object, or of the state of the whole watch.
 #[derive(Debug)]
-pub enum Change<K> {
+pub(crate) enum Change<K> {
     /// The object was created or updated.
     Applied(K),
     /// The object came from a list request instead of a watch event, so its last change may be arbitrarily
@@ -62,7 +62,7 @@ pub enum Change<K> {
 }
 
 /// The configuration of one watch.
-pub struct Watch<K: Resource> {
+pub(crate) struct Watch<K: Resource> {
     /// The API to watch.
     pub api: Api<Guarded<K>>,
     /// Selectors and other watcher options.
@@ -81,7 +81,7 @@ pub struct Watch<K: Resource> {
 /// Runs a watch and passes every change to `sink`. Never returns. If the kind's CRD is deleted, Kubernetes
 /// deletes all its objects. The watch then stops delivering changes, so that the operator does not act as if
 /// a user had deleted them.
-pub async fn deliver<K>(watch: Watch<K>, metrics: Metrics, mut sink: impl FnMut(Change<K>))
+pub(crate) async fn deliver<K>(watch: Watch<K>, metrics: Metrics, mut sink: impl FnMut(Change<K>))
 where
     K: Resource + Clone + DeserializeOwned + Debug + Send + 'static,
 {
@@ -239,17 +239,17 @@ impl Index {
 }
 
 /// Returns the namespace and name of an object.
-pub fn name_of<K: Resource>(object: &K) -> ObjectName {
+pub(crate) fn name_of<K: Resource>(object: &K) -> ObjectName {
     (object.namespace().unwrap_or_default(), object.name_any())
 }
 
 /// Returns an object's resourceVersion as a number, which increases with every write.
-pub fn version_of<K: Resource>(object: &K) -> Option<u64> {
+pub(crate) fn version_of<K: Resource>(object: &K) -> Option<u64> {
     object.meta().resource_version.as_deref()?.parse().ok()
 }
 
 /// Removes the managed fields and kubectl's last-applied annotation, which make up most of an object.
-pub fn trim<K: Resource>(mut object: K) -> K {
+pub(crate) fn trim<K: Resource>(mut object: K) -> K {
     object.managed_fields_mut().clear();
     object.annotations_mut().remove(LAST_APPLIED);
     object

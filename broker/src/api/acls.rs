@@ -42,7 +42,7 @@ fn all(users: &Users) -> impl Iterator<Item = Binding> + '_ {
 }
 
 /// Handles DescribeAcls.
-pub async fn describe(call: &Call, request: DescribeAclsRequest) -> DescribeAclsResponse {
+pub(crate) async fn describe(call: &Call, request: DescribeAclsRequest) -> DescribeAclsResponse {
     let response = DescribeAclsResponse::default();
     if is_off(call) {
         return response
@@ -87,7 +87,7 @@ fn described(binding: Binding) -> AclDescription {
 }
 
 /// Handles CreateAcls.
-pub async fn create(call: &Call, request: CreateAclsRequest) -> CreateAclsResponse {
+pub(crate) async fn create(call: &Call, request: CreateAclsRequest) -> CreateAclsResponse {
     let wanted: Vec<Result<Binding, Refusal>> = match is_off(call) {
         true => request.creations.iter().map(|_| Err(no_authorizer())).collect(),
         false => request.creations.iter().map(read).collect(),
@@ -110,7 +110,7 @@ pub async fn create(call: &Call, request: CreateAclsRequest) -> CreateAclsRespon
 }
 
 /// Handles DeleteAcls.
-pub async fn delete(call: &Call, request: DeleteAclsRequest) -> DeleteAclsResponse {
+pub(crate) async fn delete(call: &Call, request: DeleteAclsRequest) -> DeleteAclsResponse {
     // Refresh the users first, so that a filter also matches ACLs that were just created through another
     // broker.
     let caught_up = call.node.catch_up(Scope::Users).await;

@@ -29,7 +29,7 @@ use super::{
 const APPLY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Handles AlterClientQuotas.
-pub async fn handle(call: &Call, request: AlterClientQuotasRequest) -> AlterClientQuotasResponse {
+pub(crate) async fn handle(call: &Call, request: AlterClientQuotasRequest) -> AlterClientQuotasResponse {
     let mut entries = Vec::with_capacity(request.entries.len());
     let mut seen = BTreeSet::new();
     for entry in request.entries {

@@ -17,7 +17,11 @@ use super::{
 };
 
 /// Handles AlterConfigs.
-pub async fn handle(call: &Call, mirrors: &Mirrors, request: AlterConfigsRequest) -> AlterConfigsResponse {
+pub(crate) async fn handle(
+    call: &Call,
+    mirrors: &Mirrors,
+    request: AlterConfigsRequest,
+) -> AlterConfigsResponse {
     let repeated = RepeatedResources::among(
         request.resources.iter().map(|resource| (resource.resource_type, &*resource.resource_name)),
     );

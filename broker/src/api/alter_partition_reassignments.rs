@@ -18,7 +18,7 @@ use super::{Call, request_wait};
 use crate::reassign;
 
 /// Handles AlterPartitionReassignments. Each partition succeeds or fails independently.
-pub async fn handle(
+pub(crate) async fn handle(
     call: &Call,
     request: AlterPartitionReassignmentsRequest,
 ) -> AlterPartitionReassignmentsResponse {

@@ -18,7 +18,7 @@ use super::Call;
 use crate::disks::Moves;
 
 /// Handles AlterReplicaLogDirs. It only starts the replica moves; DescribeLogDirs reports their progress.
-pub async fn handle(
+pub(crate) async fn handle(
     call: &Call,
     moves: &Arc<Moves>,
     request: AlterReplicaLogDirsRequest,

@@ -28,7 +28,7 @@ const APPLY_TIMEOUT: Duration = Duration::from_secs(10);
 type Change = (ScramMechanism, Option<ScramCredential>);
 
 /// Handles AlterUserScramCredentials. Each user succeeds or fails independently.
-pub async fn handle(
+pub(crate) async fn handle(
     call: &Call,
     request: AlterUserScramCredentialsRequest,
 ) -> AlterUserScramCredentialsResponse {

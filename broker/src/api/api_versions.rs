@@ -40,16 +40,16 @@ const KNOWS_LEVEL_0: i16 = 4;
 
 /// Kafka's feature for the format of its metadata log. Milena has no such log, but tools such as Kafbat UI derive the
 /// Kafka version from it.
-pub const METADATA_VERSION: &str = "metadata.version";
+pub(crate) const METADATA_VERSION: &str = "metadata.version";
 /// The level that the broker reports for the feature [`METADATA_VERSION`]. It stands for Kafka 4.3
 /// (`4.3-IV0`), the newest version that Kafbat UI recognizes.
-pub const METADATA_LEVEL: i16 = 30;
+pub(crate) const METADATA_LEVEL: i16 = 30;
 
 /// Node ID that a client sends if it does not know which broker it is connecting to.
 const NO_NODE: i32 = -1;
 
 /// Handles ApiVersions.
-pub async fn handle(call: &Call, request: ApiVersionsRequest) -> ApiVersionsResponse {
+pub(crate) async fn handle(call: &Call, request: ApiVersionsRequest) -> ApiVersionsResponse {
     if call.head.api_version >= 3 {
         let (name, version) = (&request.client_software_name, &request.client_software_version);
         let names_both_or_neither = request.cluster_id.is_some() == (request.node_id != NO_NODE);
@@ -116,7 +116,7 @@ fn name_of(feature: &str) -> StrBytes {
 
 /// Responds to an unknown version of ApiVersions in version 0, so that the client can retry with a supported
 /// one.
-pub fn unsupported(call: &Call) -> CallResult {
+pub(crate) fn unsupported(call: &Call) -> CallResult {
     let known = served(call).iter().filter(|row| row.api_key == call.head.api_key).cloned().collect();
     let response = ApiVersionsResponse::default()
         .with_error_code(ResponseError::UnsupportedVersion.code())

@@ -18,7 +18,7 @@ const INT: i8 = 3;
 const LIST: i8 = 7;
 
 /// Returns this broker's ID, rack and log directories, and the address that is advertised to this client.
-pub fn describe(call: &Call) -> Vec<DescribeConfigsResourceResult> {
+pub(crate) fn describe(call: &Call) -> Vec<DescribeConfigsResourceResult> {
     let view = call.node.view();
     let id = call.node.id;
     let me = view.image.live_broker(id).map(|broker| endpoint::of(call, id, broker));

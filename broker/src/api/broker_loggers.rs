@@ -51,7 +51,7 @@ const LEVEL_NAMES: [(&str, LevelFilter); 7] = [
 ];
 
 /// Returns every logger with its level.
-pub fn describe() -> Vec<DescribeConfigsResourceResult> {
+pub(crate) fn describe() -> Vec<DescribeConfigsResourceResult> {
     let in_force = levels::in_force();
     let named = in_force.keys().map(String::as_str).filter(|module| is_known(module));
     let modules: BTreeSet<&str> = named.chain(LOGGERS.iter().copied()).chain([""]).collect();
@@ -71,7 +71,7 @@ pub fn describe() -> Vec<DescribeConfigsResourceResult> {
 ///
 /// # Errors
 /// INVALID_CONFIG for an unknown logger or level.
-pub fn alter(changes: &ConfigChanges, validate_only: bool) -> Result<(), Refusal> {
+pub(crate) fn alter(changes: &ConfigChanges, validate_only: bool) -> Result<(), Refusal> {
     let mut checked = Vec::new();
     for (logger, level) in changes {
         checked.push((module_of(logger)?, level.as_deref().map(level_named).transpose()?));

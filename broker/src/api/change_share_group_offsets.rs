@@ -30,7 +30,7 @@ use super::{
 };
 
 /// Handles AlterShareGroupOffsets.
-pub async fn alter(
+pub(crate) async fn alter(
     call: &Call,
     coordinators: &Coordinators,
     request: AlterShareGroupOffsetsRequest,
@@ -45,7 +45,7 @@ pub async fn alter(
 }
 
 /// Handles DeleteShareGroupOffsets.
-pub async fn delete(
+pub(crate) async fn delete(
     call: &Call,
     coordinators: &Coordinators,
     request: DeleteShareGroupOffsetsRequest,

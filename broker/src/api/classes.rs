@@ -66,7 +66,7 @@ fn api_of(frame: &[u8]) -> (i16, i16) {
 }
 
 /// Returns the class of work of a request.
-pub fn work_of(frame: &[u8]) -> Work {
+pub(crate) fn work_of(frame: &[u8]) -> Work {
     match api_of(frame).0 {
         key if CONTROL.contains(&key) => Work::Control,
         key if BULK.contains(&key) => Work::Bulk,
@@ -76,7 +76,7 @@ pub fn work_of(frame: &[u8]) -> Work {
 }
 
 /// Returns the budget that the response to a request counts against while it is unread.
-pub fn response_budget<'a>(limits: &'a Limits, frame: &[u8]) -> &'a Responses {
+pub(crate) fn response_budget<'a>(limits: &'a Limits, frame: &[u8]) -> &'a Responses {
     match api_of(frame) {
         (FetchRequest::KEY, ..UNCONVERTED_VERSION) => &limits.conversions,
         (FetchRequest::KEY, _) => &limits.fetches,
@@ -86,7 +86,7 @@ pub fn response_budget<'a>(limits: &'a Limits, frame: &[u8]) -> &'a Responses {
 }
 
 /// Returns whether the response to a frame may need a lot of memory. The Metadata handler decides that itself.
-pub fn may_be_large(frame: &[u8]) -> bool {
+pub(crate) fn may_be_large(frame: &[u8]) -> bool {
     match api_of(frame) {
         (FetchRequest::KEY, version) => version < UNCONVERTED_VERSION,
         (key, _) => {

@@ -26,7 +26,7 @@ use super::{
 const APPLY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The current config of the resource that is being changed.
-pub struct CurrentConfig<'a> {
+pub(crate) struct CurrentConfig<'a> {
     /// The keys that are set on the resource.
     pub set: &'a Config,
     /// Looks up the definition of a config key.
@@ -37,12 +37,12 @@ pub struct CurrentConfig<'a> {
 pub(super) struct RepeatedResources<'a>(HashSet<(i8, &'a str)>);
 
 impl<'a> RepeatedResources<'a> {
-    pub fn among(resources: impl Iterator<Item = (i8, &'a str)>) -> Self {
+    pub(crate) fn among(resources: impl Iterator<Item = (i8, &'a str)>) -> Self {
         let mut seen = HashSet::new();
         Self(resources.filter(|resource| !seen.insert(*resource)).collect())
     }
 
-    pub fn check(&self, resource_type: i8, name: &'a str) -> Result<(), Refusal> {
+    pub(crate) fn check(&self, resource_type: i8, name: &'a str) -> Result<(), Refusal> {
         if self.0.contains(&(resource_type, name)) {
             return Err(Refusal::new(ResponseError::InvalidRequest, "The resource is named more than once."));
         }
@@ -52,7 +52,7 @@ impl<'a> RepeatedResources<'a> {
 
 /// Changes the config of a topic, broker, group or logger. `changes` computes the changes from the current
 /// config.
-pub async fn apply(
+pub(crate) async fn apply(
     call: &Call,
     mirrors: &Mirrors,
     resource_type: i8,
@@ -164,7 +164,7 @@ async fn apply_to_topic(
 
 /// Changes the dynamic config of this broker if `name` is its ID, or the default for all brokers if `name` is
 /// empty.
-pub async fn apply_to_brokers(
+pub(crate) async fn apply_to_brokers(
     call: &Call,
     name: &str,
     validate_only: bool,

@@ -30,7 +30,7 @@ const CLASSIC: i8 = 0;
 const CONSUMER: i8 = 1;
 
 /// Handles ConsumerGroupDescribe.
-pub async fn handle(
+pub(crate) async fn handle(
     call: &Call,
     coordinators: &Coordinators,
     mirrors: &Mirrors,

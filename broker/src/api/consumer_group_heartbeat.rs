@@ -29,7 +29,7 @@ const BRINGS_MEMBER_ID: i16 = 1;
 const SAME_TIMEOUT: i32 = -1;
 
 /// Handles ConsumerGroupHeartbeat.
-pub async fn handle(
+pub(crate) async fn handle(
     call: &Call,
     coordinators: &Coordinators,
     mirrors: &Mirrors,

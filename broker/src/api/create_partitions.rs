@@ -19,7 +19,7 @@ use milena_node::{assignments, audit::is_change_stored, auth::authorization::una
 use super::{Call, create_topics::ids, duplicates::reject_duplicates, request_wait};
 
 /// Handles CreatePartitions.
-pub async fn handle(
+pub(crate) async fn handle(
     call: &Call,
     mirrors: &Mirrors,
     request: CreatePartitionsRequest,

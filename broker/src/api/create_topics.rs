@@ -32,7 +32,11 @@ use super::{Call, describe_configs, duplicates::reject_duplicates, request_wait}
 const CONFIG_BYTES: usize = 192;
 
 /// Handles CreateTopics.
-pub async fn handle(call: &Call, mirrors: &Mirrors, request: CreateTopicsRequest) -> CreateTopicsResponse {
+pub(crate) async fn handle(
+    call: &Call,
+    mirrors: &Mirrors,
+    request: CreateTopicsRequest,
+) -> CreateTopicsResponse {
     let (wait, validate_only) = (request_wait(request.timeout_ms), request.validate_only);
     let topics = reject_duplicates(request.topics, |topic| topic.name.clone());
     // Reserve memory for the response, in which each topic's result lists every topic config.
@@ -89,7 +93,7 @@ async fn one(
 
 /// Authorizes, validates and creates one topic. Also returns the created topic, unless `validate_only` is
 /// set.
-pub async fn create(
+pub(crate) async fn create(
     call: &Call,
     mirrors: &Mirrors,
     topic: &CreatableTopic,
@@ -201,7 +205,7 @@ fn topic_request(topic: &CreatableTopic) -> Result<TopicRequest, Refusal> {
 }
 
 /// Converts broker IDs to integers.
-pub fn ids(brokers: &[BrokerId]) -> Vec<i32> {
+pub(crate) fn ids(brokers: &[BrokerId]) -> Vec<i32> {
     brokers.iter().map(|id| id.0).collect()
 }
 

@@ -25,7 +25,7 @@ fn error_code(call: &Call) -> i16 {
 }
 
 /// Handles CreateDelegationToken.
-pub async fn create(call: &Call, _: CreateDelegationTokenRequest) -> CreateDelegationTokenResponse {
+pub(crate) async fn create(call: &Call, _: CreateDelegationTokenRequest) -> CreateDelegationTokenResponse {
     CreateDelegationTokenResponse::default()
         .with_error_code(error_code(call))
         .with_issue_timestamp_ms(NO_TIMESTAMP)
@@ -34,20 +34,23 @@ pub async fn create(call: &Call, _: CreateDelegationTokenRequest) -> CreateDeleg
 }
 
 /// Handles RenewDelegationToken.
-pub async fn renew(call: &Call, _: RenewDelegationTokenRequest) -> RenewDelegationTokenResponse {
+pub(crate) async fn renew(call: &Call, _: RenewDelegationTokenRequest) -> RenewDelegationTokenResponse {
     RenewDelegationTokenResponse::default()
         .with_error_code(error_code(call))
         .with_expiry_timestamp_ms(NO_TIMESTAMP)
 }
 
 /// Handles ExpireDelegationToken.
-pub async fn expire(call: &Call, _: ExpireDelegationTokenRequest) -> ExpireDelegationTokenResponse {
+pub(crate) async fn expire(call: &Call, _: ExpireDelegationTokenRequest) -> ExpireDelegationTokenResponse {
     ExpireDelegationTokenResponse::default()
         .with_error_code(error_code(call))
         .with_expiry_timestamp_ms(NO_TIMESTAMP)
 }
 
 /// Handles DescribeDelegationToken.
-pub async fn describe(call: &Call, _: DescribeDelegationTokenRequest) -> DescribeDelegationTokenResponse {
+pub(crate) async fn describe(
+    call: &Call,
+    _: DescribeDelegationTokenRequest,
+) -> DescribeDelegationTokenResponse {
     DescribeDelegationTokenResponse::default().with_error_code(error_code(call))
 }

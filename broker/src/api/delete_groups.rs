@@ -13,7 +13,7 @@ use milena_mirror_io::{Mirrors, coordinators::group_outcome};
 use super::{Call, strings::code};
 
 /// Handles DeleteGroups.
-pub async fn handle(
+pub(crate) async fn handle(
     call: &Call,
     coordinators: &Coordinators,
     mirrors: &Mirrors,

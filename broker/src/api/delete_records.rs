@@ -24,7 +24,7 @@ use super::{Call, ingress::ForLeaders, request_wait};
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// Handles DeleteRecords.
-pub async fn handle(
+pub(crate) async fn handle(
     call: &Call,
     mirrors: &Mirrors,
     peers: &Peers,

@@ -18,7 +18,11 @@ use uuid::Uuid;
 use super::{Call, duplicates::reject_duplicates, metadata::topic_name, request_wait};
 
 /// Handles DeleteTopics.
-pub async fn handle(call: &Call, mirrors: &Mirrors, request: DeleteTopicsRequest) -> DeleteTopicsResponse {
+pub(crate) async fn handle(
+    call: &Call,
+    mirrors: &Mirrors,
+    request: DeleteTopicsRequest,
+) -> DeleteTopicsResponse {
     let wait = request_wait(request.timeout_ms);
     let by_name = request.topic_names.iter().map(|name| (Some(name.clone()), Uuid::nil()));
     let requested = by_name.chain(request.topics.iter().map(|topic| (topic.name.clone(), topic.topic_id)));

@@ -18,13 +18,13 @@ use milena_crds::configs::connection_rates::{self, DEFAULT_ADDRESS};
 use super::{Call, strings::text};
 
 /// Entity type of user quotas.
-pub const USER: &str = "user";
+pub(crate) const USER: &str = "user";
 /// Entity type of client ID quotas.
-pub const CLIENT_ID: &str = "client-id";
+pub(crate) const CLIENT_ID: &str = "client-id";
 /// Entity type of IP quotas.
-pub const IP: &str = "ip";
+pub(crate) const IP: &str = "ip";
 /// The key of an IP quota.
-pub const CONNECTION_RATE: &str = "connection_creation_rate";
+pub(crate) const CONNECTION_RATE: &str = "connection_creation_rate";
 
 /// Match types of a filter component.
 const EXACT: i8 = 0;
@@ -40,7 +40,10 @@ struct QuotaFilter {
 }
 
 /// Handles DescribeClientQuotas.
-pub async fn handle(call: &Call, request: DescribeClientQuotasRequest) -> DescribeClientQuotasResponse {
+pub(crate) async fn handle(
+    call: &Call,
+    request: DescribeClientQuotasRequest,
+) -> DescribeClientQuotasResponse {
     let wanted = match wanted(&request.components) {
         Ok(wanted) => wanted,
         Err(refusal) => {

@@ -24,7 +24,7 @@ use crate::health;
 const BROKERS: i8 = 1;
 
 /// Handles DescribeCluster.
-pub async fn handle(
+pub(crate) async fn handle(
     call: &Call,
     archiver: &Archiver,
     coordinators: &Coordinators,

@@ -44,20 +44,20 @@ use milena_node::node::Node;
 use super::{Call, broker_identity, broker_loggers, memory::ENTRY_BYTES};
 
 /// Resource type of topics (KIP-133).
-pub const TOPIC: i8 = 2;
+pub(crate) const TOPIC: i8 = 2;
 /// Resource type of a broker. An empty name means the defaults for all brokers.
-pub const BROKER: i8 = 4;
+pub(crate) const BROKER: i8 = 4;
 /// Resource type of a broker's log levels.
-pub const BROKER_LOGGER: i8 = 8;
+pub(crate) const BROKER_LOGGER: i8 = 8;
 /// Resource type of client metrics subscriptions.
-pub const CLIENT_METRICS: i8 = 16;
+pub(crate) const CLIENT_METRICS: i8 = 16;
 /// Resource type of groups.
-pub const GROUP: i8 = 32;
+pub(crate) const GROUP: i8 = 32;
 
 /// Kafka's STATIC_BROKER_CONFIG source.
-pub const START_SOURCE: i8 = 4;
+pub(crate) const START_SOURCE: i8 = 4;
 /// Kafka's DEFAULT_CONFIG source.
-pub const DEFAULT_SOURCE: i8 = 5;
+pub(crate) const DEFAULT_SOURCE: i8 = 5;
 
 /// Broker configs that Kafka describes only while they are set. Tools such as Cruise Control delete a throttle and
 /// then wait until it is no longer described.
@@ -68,7 +68,7 @@ const THROTTLE_RATES: [&str; 3] = [
 ];
 
 /// Handles DescribeConfigs.
-pub async fn handle(
+pub(crate) async fn handle(
     call: &Call,
     queues: &Queues,
     coordinators: &Coordinators,
@@ -129,7 +129,7 @@ pub async fn handle(
 ///
 /// # Errors
 /// The authorization error for that resource type.
-pub async fn check_permissions(
+pub(crate) async fn check_permissions(
     call: &Call,
     operation: AclOperation,
     resource_type: i8,
@@ -223,7 +223,7 @@ fn describe(
 }
 
 /// Checks that `name` is this broker's ID, or empty for the cluster-wide defaults.
-pub fn check_broker_name(call: &Call, name: &str) -> Result<(), Refusal> {
+pub(crate) fn check_broker_name(call: &Call, name: &str) -> Result<(), Refusal> {
     if name.is_empty() || name.parse() == Ok(call.node.id) {
         return Ok(());
     }
@@ -233,7 +233,7 @@ pub fn check_broker_name(call: &Call, name: &str) -> Result<(), Refusal> {
 
 /// Describes the config of a topic whose topic-level overrides are `own`. Config keys that are specific to
 /// Milena are listed only if they are set, except that a broker with a bucket always lists the transport.
-pub fn topic_settings(
+pub(crate) fn topic_settings(
     node: &Node,
     own: &Config,
     partitions: &[Option<PartitionState>],
@@ -322,7 +322,7 @@ fn describe_broker_config(layers: &Layers) -> Vec<DescribeConfigsResourceResult>
 }
 
 /// Marks an entry as read-only. As in Kafka, an entry with a value lists itself as its only synonym.
-pub fn read_only(described: DescribeConfigsResourceResult) -> DescribeConfigsResourceResult {
+pub(crate) fn read_only(described: DescribeConfigsResourceResult) -> DescribeConfigsResourceResult {
     let own = described.value.clone().map(|value| {
         DescribeConfigsSynonym::default()
             .with_name(described.name.clone())

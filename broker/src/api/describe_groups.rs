@@ -26,7 +26,7 @@ use super::{
 const REPORTS_NOT_FOUND: i16 = 6;
 
 /// Handles DescribeGroups.
-pub async fn handle(
+pub(crate) async fn handle(
     call: &Call,
     coordinators: &Coordinators,
     mirrors: &Mirrors,

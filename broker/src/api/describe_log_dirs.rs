@@ -20,7 +20,7 @@ use crate::disks::{Move, Moves};
 const UNKNOWN: (i64, i64) = (-1, -1);
 
 /// Handles DescribeLogDirs.
-pub async fn handle(
+pub(crate) async fn handle(
     call: &Call,
     moves: &Arc<Moves>,
     request: DescribeLogDirsRequest,

@@ -19,7 +19,7 @@ use super::Call;
 const PRODUCER_BYTES: usize = 128;
 
 /// Handles DescribeProducers.
-pub async fn handle(call: &Call, request: DescribeProducersRequest) -> DescribeProducersResponse {
+pub(crate) async fn handle(call: &Call, request: DescribeProducersRequest) -> DescribeProducersResponse {
     let (read, kind) = (AclOperation::Read, AclResourceType::Topic);
     call.prefetch_permissions(read, kind, request.topics.iter().map(|topic| topic.name.as_str())).await;
     // Ignore a failed metadata refresh. For a partition that is still unknown, the client gets

@@ -21,7 +21,7 @@ const METADATA: &str = "__cluster_metadata";
 const REPORTS_NODES: i16 = 2;
 
 /// Handles DescribeQuorum.
-pub async fn handle(call: &Call, request: DescribeQuorumRequest) -> DescribeQuorumResponse {
+pub(crate) async fn handle(call: &Call, request: DescribeQuorumRequest) -> DescribeQuorumResponse {
     let view = call.node.view();
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in request.topics {

@@ -34,7 +34,7 @@ use super::{
 const UNKNOWN: i64 = -1;
 
 /// Handles DescribeShareGroupOffsets.
-pub async fn handle(
+pub(crate) async fn handle(
     call: &Call,
     coordinators: &Coordinators,
     request: DescribeShareGroupOffsetsRequest,

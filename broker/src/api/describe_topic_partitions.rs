@@ -25,7 +25,10 @@ use super::{
 const MAX_PARTITIONS: usize = 2_000;
 
 /// Handles DescribeTopicPartitions.
-pub async fn handle(call: &Call, request: DescribeTopicPartitionsRequest) -> DescribeTopicPartitionsResponse {
+pub(crate) async fn handle(
+    call: &Call,
+    request: DescribeTopicPartitionsRequest,
+) -> DescribeTopicPartitionsResponse {
     if !has_valid_cursor(&request) {
         let topics =
             request.topics.into_iter().map(|topic| failed(topic.name, ResponseError::InvalidRequest));

@@ -23,7 +23,7 @@ use milena_replicas::clock;
 use super::{Call, memory::ENTRY_BYTES, strings::text};
 
 /// Handles DescribeTransactions.
-pub async fn describe(
+pub(crate) async fn describe(
     call: &Call,
     coordinators: &Coordinators,
     mirrors: &Mirrors,
@@ -84,7 +84,7 @@ fn described(transaction: &Transaction) -> describe_transactions_response::Trans
 }
 
 /// Handles ListTransactions.
-pub async fn list(
+pub(crate) async fn list(
     call: &Call,
     coordinators: &Coordinators,
     request: ListTransactionsRequest,

@@ -15,7 +15,7 @@ use milena_crds::credentials::UserCredentials;
 use super::{Call, strings::text};
 
 /// Describes the named users, or all users if the request names none.
-pub async fn handle(
+pub(crate) async fn handle(
     call: &Call,
     request: DescribeUserScramCredentialsRequest,
 ) -> DescribeUserScramCredentialsResponse {

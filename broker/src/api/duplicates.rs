@@ -6,7 +6,7 @@ use kafka_protocol::ResponseError;
 use milena_control::Refusal;
 
 /// Returns the first item for each key, together with `INVALID_REQUEST` if other items have the same key.
-pub fn reject_duplicates<T, K: Eq + Hash>(
+pub(crate) fn reject_duplicates<T, K: Eq + Hash>(
     items: impl IntoIterator<Item = T>,
     key: impl Fn(&T) -> K,
 ) -> Vec<(T, Result<(), Refusal>)> {

@@ -28,7 +28,7 @@ use super::{Call, request_wait};
 const MAX_CONCURRENT: usize = 16;
 
 /// Handles ElectLeaders.
-pub async fn handle(call: &Call, request: ElectLeadersRequest) -> ElectLeadersResponse {
+pub(crate) async fn handle(call: &Call, request: ElectLeadersRequest) -> ElectLeadersResponse {
     let kind = match request.election_type {
         0 => ElectionType::Preferred,
         1 => ElectionType::Unclean,

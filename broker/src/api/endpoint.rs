@@ -8,7 +8,7 @@ use milena_replicas::View;
 use super::Call;
 
 /// A broker's host, port and rack, in the protocol's types.
-pub struct Endpoint {
+pub(crate) struct Endpoint {
     /// Host name or address.
     pub host: StrBytes,
     /// Port.
@@ -18,14 +18,14 @@ pub struct Endpoint {
 }
 
 /// Returns the address of a broker that is advertised to the client of this request.
-pub fn of(call: &Call, id: i32, broker: &BrokerInfo) -> Endpoint {
+pub(crate) fn of(call: &Call, id: i32, broker: &BrokerInfo) -> Endpoint {
     let (host, port) = call.node.advertised.to(call.peer(), id, broker);
     let rack = broker.rack.as_deref().map(|rack| StrBytes::from_string(rack.to_owned()));
     Endpoint { host: StrBytes::from_string(host), port: i32::from(port), rack }
 }
 
 /// Returns the addresses of those `leaders` that are alive, without duplicates, for leader hints (KIP-951).
-pub fn of_leaders(call: &Call, view: &View, mut leaders: Vec<i32>) -> Vec<LeaderEndpoint> {
+pub(crate) fn of_leaders(call: &Call, view: &View, mut leaders: Vec<i32>) -> Vec<LeaderEndpoint> {
     leaders.sort_unstable();
     leaders.dedup();
     let known = |id| {

@@ -22,7 +22,7 @@ use request::{Attempt, Fetch};
 use response::ResponseBuilder;
 
 /// First version whose batches are sent without conversion, directly from the log files.
-pub const UNCONVERTED_VERSION: i16 = 4;
+pub(crate) const UNCONVERTED_VERSION: i16 = 4;
 /// First version with fetch sessions (KIP-227).
 const SESSIONS: i16 = 7;
 /// First version with a size limit for the whole response (KIP-74).
@@ -42,7 +42,7 @@ const USUAL_PARTITION_BYTES: usize = 1 << 20;
 const CONVERSION_DIVISOR: usize = 8;
 
 /// Handles Fetch.
-pub async fn handle(
+pub(crate) async fn handle(
     call: &Call,
     fetch_sessions: &SessionCache,
     peers: &Peers,

@@ -35,7 +35,11 @@ const NEED_LIVE_COORDINATOR: [&str; 5] = [
 ];
 
 /// Handles FindCoordinator.
-pub async fn handle(call: &Call, peers: &Peers, request: FindCoordinatorRequest) -> FindCoordinatorResponse {
+pub(crate) async fn handle(
+    call: &Call,
+    peers: &Peers,
+    request: FindCoordinatorRequest,
+) -> FindCoordinatorResponse {
     let batched = call.head.api_version >= BATCHED;
     let keys = if batched { request.coordinator_keys } else { vec![request.key] };
     let mut coordinators = Vec::with_capacity(keys.len());

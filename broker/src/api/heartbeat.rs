@@ -12,7 +12,7 @@ use super::{
 };
 
 /// Handles Heartbeat.
-pub async fn handle(
+pub(crate) async fn handle(
     call: &Call,
     coordinators: &Coordinators,
     mirrors: &Mirrors,

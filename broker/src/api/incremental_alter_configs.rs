@@ -23,7 +23,7 @@ use super::{
 };
 
 /// Handles IncrementalAlterConfigs.
-pub async fn handle(
+pub(crate) async fn handle(
     call: &Call,
     mirrors: &Mirrors,
     request: IncrementalAlterConfigsRequest,

@@ -72,7 +72,7 @@ impl Call {
 }
 
 /// A request whose partitions an ingress can pass on to their leaders.
-pub trait Proxied: Request + Clone {
+pub(crate) trait Proxied: Request + Clone {
     /// The request's entry for one partition.
     type Partition: Clone;
     /// The response's entry for one partition.
@@ -117,20 +117,20 @@ proxied! { DeleteRecordsRequest, DeleteRecordsPartition, DeleteRecordsPartitionR
 proxied! { OffsetForLeaderEpochRequest, OffsetForLeaderPartition, EpochEndOffset, topics, topic, partition }
 
 /// The partitions of a request that their true leaders must handle.
-pub struct ForLeaders<R: Proxied> {
+pub(crate) struct ForLeaders<R: Proxied> {
     /// The request to the leaders, without its topics.
     template: R,
     by_leader: BTreeMap<i32, ByTopic<R::Partition>>,
 }
 
 impl<R: Proxied> ForLeaders<R> {
-    pub fn new(template: R) -> Self {
+    pub(crate) fn new(template: R) -> Self {
         ForLeaders { template, by_leader: BTreeMap::new() }
     }
 
     /// Adds a partition if this broker stands in for its leader. The caller must have authorized the client,
     /// because the leader trusts this broker.
-    pub fn add(&mut self, call: &Call, topic: &TopicName, index: i32, request: &R::Partition) {
+    pub(crate) fn add(&mut self, call: &Call, topic: &TopicName, index: i32, request: &R::Partition) {
         let replica = call.node.partition(topic, index);
         let Some(leader) = replica.and_then(|replica| call.leader_behind(&replica)) else { return };
         let topics = self.by_leader.entry(leader).or_default();
@@ -140,12 +140,12 @@ impl<R: Proxied> ForLeaders<R> {
         }
     }
 
-    pub fn topics(&self) -> impl Iterator<Item = &(TopicName, Vec<R::Partition>)> {
+    pub(crate) fn topics(&self) -> impl Iterator<Item = &(TopicName, Vec<R::Partition>)> {
         self.by_leader.values().flatten()
     }
 
     /// Returns the leaders' results. The partitions of a leader that does not respond are missing.
-    pub async fn send(
+    pub(crate) async fn send(
         self,
         peers: &Peers,
         version: i16,
@@ -167,7 +167,7 @@ impl<R: Proxied> ForLeaders<R> {
     }
 
     /// Replaces this broker's results in `response` with those of the leaders.
-    pub async fn complete(
+    pub(crate) async fn complete(
         self,
         peers: &Peers,
         version: i16,

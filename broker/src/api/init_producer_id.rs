@@ -19,7 +19,7 @@ const KNOWS_FENCED: i16 = 4;
 ///
 /// An idempotent producer that asks for an epoch bump gets a new ID with epoch 0 instead. That has the same
 /// effect, because sequence numbers belong to the old ID.
-pub async fn handle(
+pub(crate) async fn handle(
     call: &Call,
     coordinators: &Coordinators,
     mirrors: &Mirrors,

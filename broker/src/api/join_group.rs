@@ -26,7 +26,7 @@ const NULLABLE_PROTOCOL: i16 = 7;
 const SKIPS_ASSIGNMENT: i16 = 9;
 
 /// Handles JoinGroup.
-pub async fn handle(
+pub(crate) async fn handle(
     call: &Call,
     coordinators: &Coordinators,
     mirrors: &Mirrors,

@@ -21,7 +21,7 @@ use super::{
 const BATCHED: i16 = 3;
 
 /// Handles LeaveGroup.
-pub async fn handle(
+pub(crate) async fn handle(
     call: &Call,
     coordinators: &Coordinators,
     mirrors: &Mirrors,

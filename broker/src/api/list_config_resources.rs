@@ -19,7 +19,7 @@ use super::{
 const KINDS: [i8; 5] = [TOPIC, BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP];
 
 /// Handles ListConfigResources. Version 0 lists only client metrics subscriptions, so its response is empty.
-pub async fn handle(call: &Call, request: ListConfigResourcesRequest) -> ListConfigResourcesResponse {
+pub(crate) async fn handle(call: &Call, request: ListConfigResourcesRequest) -> ListConfigResourcesResponse {
     let requested = &request.resource_types;
     if requested.iter().any(|kind| !KINDS.contains(kind)) {
         return ListConfigResourcesResponse::default()

@@ -13,7 +13,7 @@ use milena_protocol::tags::REWIND_TAG;
 use super::{Call, strings::text};
 
 /// Handles ListGroups.
-pub async fn handle(
+pub(crate) async fn handle(
     call: &Call,
     coordinators: &Coordinators,
     mirrors: &Mirrors,

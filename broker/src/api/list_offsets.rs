@@ -95,7 +95,7 @@ struct LookupParams {
 }
 
 /// Handles ListOffsets.
-pub async fn handle(
+pub(crate) async fn handle(
     call: &Call,
     archiver: &Archiver,
     mirrors: &Mirrors,

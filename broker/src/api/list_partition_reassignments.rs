@@ -10,7 +10,7 @@ use milena_crds::partition::PartitionState;
 use super::{Call, metadata::topic_name};
 
 /// Handles ListPartitionReassignments. Partitions that do not exist or are not being reassigned are omitted.
-pub async fn handle(
+pub(crate) async fn handle(
     call: &Call,
     request: ListPartitionReassignmentsRequest,
 ) -> ListPartitionReassignmentsResponse {

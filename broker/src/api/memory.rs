@@ -14,7 +14,7 @@ use milena_storage::producer::NEW_PRODUCER_BYTES;
 use super::{Call, CallError, accounts::ANONYMOUS, table};
 
 /// Estimated bytes for a small structure of a response: the structure, its allocations, and its encoding.
-pub const ENTRY_BYTES: usize = 256;
+pub(crate) const ENTRY_BYTES: usize = 256;
 /// Estimated bytes of memory per encoded byte of a group's description, which consists mostly of short strings and lists.
 const BYTES_PER_ENCODED_BYTE: usize = 16;
 /// The version of Produce that KafkaJS sends.

@@ -35,7 +35,7 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
 const MAX_CONTROL_PARTITIONS: usize = 2_000;
 
 /// Handles Metadata.
-pub async fn handle(
+pub(crate) async fn handle(
     call: &Call,
     peers: &Peers,
     mirrors: &Mirrors,
@@ -312,7 +312,11 @@ fn partition(
 
 /// Returns the replicas whose broker is down or cannot serve them, for example because of a failed log
 /// directory.
-pub fn offline_replicas(image: &ClusterImage, key: PartitionKey, state: &PartitionState) -> Vec<BrokerId> {
+pub(crate) fn offline_replicas(
+    image: &ClusterImage,
+    key: PartitionKey,
+    state: &PartitionState,
+) -> Vec<BrokerId> {
     let is_offline =
         |replica: &i32| image.live_broker(*replica).is_none_or(|broker| broker.offline.contains(&key));
     state.replicas.iter().copied().filter(is_offline).map(BrokerId).collect()
@@ -347,12 +351,12 @@ fn brokers(
 
 /// Returns the broker that clients are told is the controller. Any broker accepts controller requests, so
 /// this picks the first reachable broker, which is the same for all clients and is always listed.
-pub fn controller(image: &ClusterImage) -> BrokerId {
+pub(crate) fn controller(image: &ClusterImage) -> BrokerId {
     let first = image.brokers.iter().find(|(_, broker)| broker.is_reachable());
     BrokerId(first.map_or(-1, |(id, _)| *id))
 }
 
 /// Converts a topic name for a response.
-pub fn topic_name(name: &str) -> TopicName {
+pub(crate) fn topic_name(name: &str) -> TopicName {
     TopicName(StrBytes::from_string(name.to_owned()))
 }

@@ -44,7 +44,7 @@ enum CommitKind {
 }
 
 /// Handles OffsetCommit.
-pub async fn handle(
+pub(crate) async fn handle(
     call: &Call,
     coordinators: &Coordinators,
     mirrors: &Mirrors,
@@ -106,7 +106,7 @@ pub async fn handle(
 
 /// Returns whether the metadata image has all these partitions of a topic. The topic is looked up by `id`, or
 /// by `name` if `id` is nil.
-pub fn has_partitions(
+pub(crate) fn has_partitions(
     image: &ClusterImage,
     name: &str,
     id: Uuid,
@@ -118,7 +118,7 @@ pub fn has_partitions(
 
 /// Replaces the "unknown topic or partition" errors in `responses` with a retriable error. Call this if the
 /// broker could not refresh its metadata: the topic may exist, and consumers treat an unknown topic as fatal.
-pub fn retry_unknown(responses: &mut [OffsetCommitResponseTopic]) {
+pub(crate) fn retry_unknown(responses: &mut [OffsetCommitResponseTopic]) {
     let unknown = [ResponseError::UnknownTopicOrPartition.code(), ResponseError::UnknownTopicId.code()];
     for partition in responses.iter_mut().flat_map(|topic| &mut topic.partitions) {
         if unknown.contains(&partition.error_code) {
@@ -183,30 +183,30 @@ async fn commit_to(
 }
 
 /// Prefetches the permissions that [`may_not_read`] needs for these topics.
-pub async fn prefetch_read_permissions<'a>(call: &Call, topics: impl IntoIterator<Item = &'a str>) {
+pub(crate) async fn prefetch_read_permissions<'a>(call: &Call, topics: impl IntoIterator<Item = &'a str>) {
     call.prefetch_permissions(AclOperation::Read, AclResourceType::Topic, topics).await;
 }
 
 /// Returns TOPIC_AUTHORIZATION_FAILED if the client may not read the topic.
-pub fn may_not_read(call: &Call, topic: &str) -> Option<ResponseError> {
+pub(crate) fn may_not_read(call: &Call, topic: &str) -> Option<ResponseError> {
     let may = call.is_allowed(AclOperation::Read, AclResourceType::Topic, topic);
     (!may).then_some(ResponseError::TopicAuthorizationFailed)
 }
 
 /// Returns the name of the topic with this ID, or an empty name if it is unknown.
-pub fn name_by_id(view: &View, id: Uuid) -> TopicName {
+pub(crate) fn name_by_id(view: &View, id: Uuid) -> TopicName {
     view.image.topic_by_id(id).map(|topic| topic_name(&topic.name)).unwrap_or_default()
 }
 
 /// Returns the error that rejects all of a topic's offsets, if the topic ID is unknown or the client may not
 /// read the topic. If `by_id` is true, `topic` must be the result of [`name_by_id`].
-pub fn may_not_commit(call: &Call, topic: &str, by_id: bool) -> Option<ResponseError> {
+pub(crate) fn may_not_commit(call: &Call, topic: &str, by_id: bool) -> Option<ResponseError> {
     if by_id && topic.is_empty() { Some(ResponseError::UnknownTopicId) } else { may_not_read(call, topic) }
 }
 
 /// Returns the offsets to commit, and a response in which unknown partitions already have their error. If
 /// `refused` is set, all partitions get that error.
-pub fn split(
+pub(crate) fn split(
     view: &View,
     topic: OffsetCommitRequestTopic,
     refused: Option<ResponseError>,
@@ -242,7 +242,7 @@ pub fn split(
 
 /// Copies the group coordinator's results into the response, for the partitions that have no error yet. The
 /// results must be in the same order as those partitions.
-pub fn fill(responses: &mut [OffsetCommitResponseTopic], outcome: Result<Vec<CommittedTopic>, Error>) {
+pub(crate) fn fill(responses: &mut [OffsetCommitResponseTopic], outcome: Result<Vec<CommittedTopic>, Error>) {
     let handed_on = responses
         .iter_mut()
         .flat_map(|topic| &mut topic.partitions)
@@ -260,7 +260,10 @@ pub fn fill(responses: &mut [OffsetCommitResponseTopic], outcome: Result<Vec<Com
 
 /// Copies the results of a commit that was proxied to a mirror's source cluster into the response, for the
 /// partitions that have no error yet. Returns false if the commit was not proxied.
-pub fn fill_proxied(responses: &mut [OffsetCommitResponseTopic], passed: Result<Codes, NotProxied>) -> bool {
+pub(crate) fn fill_proxied(
+    responses: &mut [OffsetCommitResponseTopic],
+    passed: Result<Codes, NotProxied>,
+) -> bool {
     let (codes, of_others) = match passed {
         Ok(codes) => (codes, 0),
         Err(NotProxied::Failed(code)) => (Codes::new(), code),

@@ -25,7 +25,7 @@ use super::{
 };
 
 /// Handles OffsetDelete.
-pub async fn handle(
+pub(crate) async fn handle(
     call: &Call,
     coordinators: &Coordinators,
     mirrors: &Mirrors,

@@ -39,7 +39,7 @@ const BATCHED: i16 = 8;
 const TOPIC_IDS: i16 = 10;
 
 /// Handles OffsetFetch.
-pub async fn handle(
+pub(crate) async fn handle(
     call: &Call,
     coordinators: &Coordinators,
     mirrors: &Mirrors,

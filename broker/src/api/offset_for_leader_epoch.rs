@@ -23,7 +23,7 @@ pub(super) const PROXIED_VERSION: i16 = 4;
 pub(super) const OVERTAKES: ResponseError = ResponseError::OutOfOrderSequenceNumber;
 
 /// Handles OffsetForLeaderEpoch.
-pub async fn handle(
+pub(crate) async fn handle(
     call: &Call,
     peers: &Peers,
     request: OffsetForLeaderEpochRequest,

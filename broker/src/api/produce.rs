@@ -100,7 +100,11 @@ impl ProduceCall {
     ///
     /// # Errors
     /// Fails if the request is malformed or too large. Nothing is appended then.
-    pub fn from_request(call: Call, body: Bytes, outcomes: Outcomes) -> Result<ProduceCall, CallError> {
+    pub(crate) fn from_request(
+        call: Call,
+        body: Bytes,
+        outcomes: Outcomes,
+    ) -> Result<ProduceCall, CallError> {
         let request = ProduceRequest::read(call.head.api_version, body)?;
         // Only check that the parsed request fits the memory limit per request. Do not reserve that memory:
         // while the request waits for replication, its raw bytes already count against the memory budget for
@@ -270,7 +274,7 @@ impl ProduceCall {
 
     /// Counts this request against the client's quotas, and sets the response's throttle time. `length` is
     /// the request's size in bytes, and `time` is how long it took to process.
-    pub fn record_quota_usage(&mut self, length: usize, time: Duration) {
+    pub(crate) fn record_quota_usage(&mut self, length: usize, time: Duration) {
         let mut throttle_time = Duration::ZERO;
         for (leader, share) in self.shares_by_leader() {
             let bytes = (Quota::ProducerByteRate, throttle::bytes(length) * share);

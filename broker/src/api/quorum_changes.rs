@@ -15,7 +15,10 @@ use super::Call;
 const NO_QUORUM: &str = "Milena has no KRaft quorum, so there are no voters to add or remove.";
 
 /// Handles UnregisterBroker.
-pub async fn unregister_broker(call: &Call, request: UnregisterBrokerRequest) -> UnregisterBrokerResponse {
+pub(crate) async fn unregister_broker(
+    call: &Call,
+    request: UnregisterBrokerRequest,
+) -> UnregisterBrokerResponse {
     let id = request.broker_id.0;
     // Do not return UNSUPPORTED_VERSION, because `kafka-cluster.sh unregister` would then exit with status 0
     // as if it had succeeded.
@@ -31,14 +34,14 @@ pub async fn unregister_broker(call: &Call, request: UnregisterBrokerRequest) ->
 }
 
 /// Handles AddRaftVoter.
-pub async fn add_voter(_: &Call, _: AddRaftVoterRequest) -> AddRaftVoterResponse {
+pub(crate) async fn add_voter(_: &Call, _: AddRaftVoterRequest) -> AddRaftVoterResponse {
     AddRaftVoterResponse::default()
         .with_error_code(ResponseError::UnsupportedVersion.code())
         .with_error_message(Some(StrBytes::from_static_str(NO_QUORUM)))
 }
 
 /// Handles RemoveRaftVoter.
-pub async fn remove_voter(_: &Call, _: RemoveRaftVoterRequest) -> RemoveRaftVoterResponse {
+pub(crate) async fn remove_voter(_: &Call, _: RemoveRaftVoterRequest) -> RemoveRaftVoterResponse {
     RemoveRaftVoterResponse::default()
         .with_error_code(ResponseError::UnsupportedVersion.code())
         .with_error_message(Some(StrBytes::from_static_str(NO_QUORUM)))

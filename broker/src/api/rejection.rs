@@ -13,13 +13,13 @@ use milena_protocol::{ApiRequest, decode_request, response_frame};
 use super::{Call, CallResult, strings::text};
 
 /// The reason why a whole request is rejected.
-pub struct Rejection {
+pub(crate) struct Rejection {
     pub code: ResponseError,
     pub message: StrBytes,
 }
 
 /// Writes a rejection into a default response, given the request and its version.
-pub type Filler<R> = fn(R, i16, &Rejection, &mut <R as Request>::Response);
+pub(crate) type Filler<R> = fn(R, i16, &Rejection, &mut <R as Request>::Response);
 
 /// Sets the fields of a response, or of one of its entries, from a list of these items:
 /// - `code` and `message` set `error_code` and `error_message` from the [`Rejection`];
@@ -60,7 +60,7 @@ macro_rules! fill {
 pub(super) use fill;
 
 /// Returns the response for a client that lacks a permission on the cluster.
-pub fn unauthorized<R: Request<Response: Default>>(
+pub(crate) fn unauthorized<R: Request<Response: Default>>(
     call: &Call,
     request: R,
     filler: Filler<R>,
@@ -76,7 +76,7 @@ pub fn unauthorized<R: Request<Response: Default>>(
 ///
 /// Closes the connection instead if the memory is only busy for now, so that the client retries, or if the
 /// response has no entry that could carry the error.
-pub fn too_large<R: ApiRequest<Response: Default + PartialEq>>(
+pub(crate) fn too_large<R: ApiRequest<Response: Default + PartialEq>>(
     call: &Call,
     mut body: Bytes,
     error: MemoryError,
@@ -97,7 +97,7 @@ pub fn too_large<R: ApiRequest<Response: Default + PartialEq>>(
 }
 
 /// Skips repeated keys, so that an error response is smaller than the response that it replaces.
-pub fn distinct<K: Clone + Eq + Hash>(keys: impl IntoIterator<Item = K>) -> impl Iterator<Item = K> {
+pub(crate) fn distinct<K: Clone + Eq + Hash>(keys: impl IntoIterator<Item = K>) -> impl Iterator<Item = K> {
     let mut seen = HashSet::new();
     keys.into_iter().filter(move |key| seen.insert(key.clone()))
 }

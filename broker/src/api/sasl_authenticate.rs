@@ -10,7 +10,7 @@ use kafka_protocol::{
 use super::Call;
 
 /// Rejects the request with ILLEGAL_SASL_STATE.
-pub async fn handle(_: &Call, _: SaslAuthenticateRequest) -> SaslAuthenticateResponse {
+pub(crate) async fn handle(_: &Call, _: SaslAuthenticateRequest) -> SaslAuthenticateResponse {
     let message = "SaslAuthenticate request received after successful authentication";
     SaslAuthenticateResponse::default()
         .with_error_code(ResponseError::IllegalSaslState.code())

@@ -9,6 +9,6 @@ use kafka_protocol::{
 use super::Call;
 
 /// Rejects the request with ILLEGAL_SASL_STATE.
-pub async fn handle(_: &Call, _: SaslHandshakeRequest) -> SaslHandshakeResponse {
+pub(crate) async fn handle(_: &Call, _: SaslHandshakeRequest) -> SaslHandshakeResponse {
     SaslHandshakeResponse::default().with_error_code(ResponseError::IllegalSaslState.code())
 }

@@ -29,13 +29,13 @@ const MAX_MEMBER_ID_CHARS: usize = 36;
 
 /// A partition and the result of parsing its acknowledgements: `Ok(None)` if the request has none for the
 /// partition.
-pub type Read = (PartitionId, Result<Option<Acknowledgements>, AcknowledgeError>);
+pub(crate) type Read = (PartitionId, Result<Option<Acknowledgements>, AcknowledgeError>);
 /// A partition and the result of applying its acknowledgements in memory. The share coordinator may not have
 /// stored them yet.
-pub type Taken = (PartitionId, Result<Option<PendingAcknowledgements>, Refusal>);
+pub(crate) type Taken = (PartitionId, Result<Option<PendingAcknowledgements>, Refusal>);
 
 /// Handles ShareAcknowledge.
-pub async fn handle(
+pub(crate) async fn handle(
     call: &Call,
     queues: &Arc<Queues>,
     request: ShareAcknowledgeRequest,
@@ -104,7 +104,7 @@ async fn process(
 }
 
 /// Validates and authorizes the consumer. Returns its group ID and member ID.
-pub async fn check_consumer<'a>(
+pub(crate) async fn check_consumer<'a>(
     call: &Call,
     group_id: &'a Option<StrBytes>,
     member_id: &'a Option<StrBytes>,
@@ -124,7 +124,7 @@ pub async fn check_consumer<'a>(
 }
 
 /// Parses acknowledgement batches, each given as first offset, last offset and acknowledge types.
-pub fn read_batches(
+pub(crate) fn read_batches(
     batches: &mut dyn Iterator<Item = (i64, i64, &[i8])>,
     may_renew: bool,
 ) -> Result<Option<Acknowledgements>, AcknowledgeError> {
@@ -136,7 +136,7 @@ pub fn read_batches(
 }
 
 /// Fetches and caches the client's permission to read each of these topics.
-pub async fn prefetch_permissions(call: &Call, view: &View, ids: Vec<Uuid>) {
+pub(crate) async fn prefetch_permissions(call: &Call, view: &View, ids: Vec<Uuid>) {
     let names: Vec<&str> =
         ids.iter().filter_map(|id| view.image.topic_by_id(*id)).map(|topic| &*topic.name).collect();
     call.prefetch_permissions(AclOperation::Read, AclResourceType::Topic, names).await;
@@ -144,7 +144,7 @@ pub async fn prefetch_permissions(call: &Call, view: &View, ids: Vec<Uuid>) {
 
 /// Applies a consumer's parsed acknowledgements to the share partitions that this broker leads, without
 /// waiting for the share coordinator to store them.
-pub async fn apply_acknowledgements(
+pub(crate) async fn apply_acknowledgements(
     call: &Call,
     queues: &Queues,
     (session, settings): (&Session, &Settings),
@@ -174,14 +174,14 @@ pub async fn apply_acknowledgements(
 }
 
 /// Waits until a partition's acknowledgements are stored.
-pub async fn written(taken: Result<Option<PendingAcknowledgements>, Refusal>) -> Result<(), Refusal> {
+pub(crate) async fn written(taken: Result<Option<PendingAcknowledgements>, Refusal>) -> Result<(), Refusal> {
     let Some(unwritten) = taken? else { return Ok(()) };
     unwritten.written().await
 }
 
 /// If the error is about leadership, returns the current leader and its epoch, and adds the leader to
 /// `leaders`.
-pub fn leader_for(
+pub(crate) fn leader_for(
     call: &Call,
     (topic_id, index): PartitionId,
     refusal: &Refusal,
@@ -206,7 +206,7 @@ pub fn leader_for(
 
 /// Returns the error code and message to send to the client. As in Kafka, FENCED_STATE_EPOCH, which means
 /// that the group's offsets were reset, is sent as NOT_LEADER_OR_FOLLOWER.
-pub fn code_and_message(refusal: Refusal) -> (i16, Option<StrBytes>) {
+pub(crate) fn code_and_message(refusal: Refusal) -> (i16, Option<StrBytes>) {
     let is_reset = refusal.code == ResponseError::FencedStateEpoch;
     let code = if is_reset { ResponseError::NotLeaderOrFollower } else { refusal.code };
     (code.code(), Some(StrBytes::from_string(refusal.message)))

@@ -42,7 +42,11 @@ const MAX_RESPONSE_BYTES: usize = 8 * 1024 * 1024;
 const LOW_MEMORY_RESPONSE_BYTES: usize = 16 * 1024;
 
 /// Handles ShareFetch.
-pub async fn handle(call: &Call, queues: &Arc<Queues>, request: ShareFetchRequest) -> ShareFetchResponse {
+pub(crate) async fn handle(
+    call: &Call,
+    queues: &Arc<Queues>,
+    request: ShareFetchRequest,
+) -> ShareFetchResponse {
     process(call, queues, &request).await.unwrap_or_else(|error| ShareFetchResponse {
         error_code: error.code(),
         ..ShareFetchResponse::default()

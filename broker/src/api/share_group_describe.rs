@@ -18,7 +18,7 @@ use super::{
 };
 
 /// Handles ShareGroupDescribe.
-pub async fn handle(
+pub(crate) async fn handle(
     call: &Call,
     coordinators: &Coordinators,
     request: ShareGroupDescribeRequest,

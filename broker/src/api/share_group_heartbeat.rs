@@ -21,7 +21,7 @@ use super::{
 };
 
 /// Handles ShareGroupHeartbeat.
-pub async fn handle(
+pub(crate) async fn handle(
     call: &Call,
     coordinators: &Coordinators,
     request: ShareGroupHeartbeatRequest,

@@ -11,7 +11,7 @@ use super::{Call, strings::text};
 ///
 /// # Errors
 /// UNSUPPORTED_VERSION or GROUP_AUTHORIZATION_FAILED.
-pub async fn admit(call: &Call, operation: AclOperation, group_id: &str) -> Result<(), Refusal> {
+pub(crate) async fn admit(call: &Call, operation: AclOperation, group_id: &str) -> Result<(), Refusal> {
     if call.node.feature_level(SHARE_VERSION) == 0 {
         let message = "share groups are disabled because share.version is 0: finish this cluster's upgrade, \
                        or raise the feature level with `milena configs unset brokers milena.max.share.version`";
@@ -25,7 +25,7 @@ pub async fn admit(call: &Call, operation: AclOperation, group_id: &str) -> Resu
 
 /// Returns the error code and message for a response. Kafka's tools print only the message, so errors that a
 /// user can fix always have one.
-pub fn explain(refusal: impl Into<Refusal>) -> (i16, Option<StrBytes>) {
+pub(crate) fn explain(refusal: impl Into<Refusal>) -> (i16, Option<StrBytes>) {
     let Refusal { error, message } = refusal.into();
     let usual = match error {
         _ if !message.is_empty() => return (error.code(), Some(text(message))),

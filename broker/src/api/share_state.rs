@@ -21,7 +21,7 @@ macro_rules! handler {
         |$data:pat_param| $asked:expr $(, |$result:ident, $state:ident| $fill:block)?
     ) => {
         $(#[$doc])*
-        pub async fn $name(call: &Call, coordinators: &Coordinators, request: $request) -> $response {
+        pub(crate) async fn $name(call: &Call, coordinators: &Coordinators, request: $request) -> $response {
             let mut requests = Vec::new();
             for topic in &request.topics {
                 for partition in &topic.partitions {

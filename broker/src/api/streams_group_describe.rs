@@ -34,7 +34,7 @@ const NOT_STORED: i8 = 1;
 const AVAILABLE: i8 = 3;
 
 /// Handles StreamsGroupDescribe.
-pub async fn handle(
+pub(crate) async fn handle(
     call: &Call,
     coordinators: &Coordinators,
     mirrors: &Mirrors,

@@ -23,7 +23,7 @@ use tokio::sync::oneshot;
 use super::{Call, strings::text};
 
 /// Handles StreamsGroupHeartbeat.
-pub async fn handle(
+pub(crate) async fn handle(
     call: &Call,
     coordinators: &Coordinators,
     mirrors: &Arc<Mirrors>,
@@ -70,7 +70,7 @@ pub async fn handle(
 }
 
 /// Checks that Streams groups are enabled and that the client may join this one.
-pub async fn check_member(call: &Call, group_id: &str) -> Result<(), Refusal> {
+pub(crate) async fn check_member(call: &Call, group_id: &str) -> Result<(), Refusal> {
     if call.node.feature_level(STREAMS_VERSION) == 0 {
         let message = "Streams groups are disabled because streams.version is 0: finish this cluster's \
                        upgrade, or raise the feature level with \
@@ -84,7 +84,7 @@ pub async fn check_member(call: &Call, group_id: &str) -> Result<(), Refusal> {
 }
 
 /// Returns whether the client may describe all of these topics.
-pub async fn may_describe(call: &Call, topics: Vec<&str>) -> bool {
+pub(crate) async fn may_describe(call: &Call, topics: Vec<&str>) -> bool {
     let (describe, kind) = (AclOperation::Describe, AclResourceType::Topic);
     call.prefetch_permissions(describe, kind, topics.iter().copied()).await;
     topics.iter().all(|topic| call.is_allowed(describe, kind, topic))

@@ -15,7 +15,7 @@ use super::{
 const REPORTS_PROTOCOL: i16 = 5;
 
 /// Handles SyncGroup.
-pub async fn handle(
+pub(crate) async fn handle(
     call: &Call,
     coordinators: &Coordinators,
     mirrors: &Mirrors,

@@ -19,7 +19,7 @@ use super::{
 use crate::broker::Broker;
 
 /// Handles a request, given its body.
-pub type Handler = fn(&Broker, Call, Bytes) -> BoxFuture<'static, CallResult>;
+pub(crate) type Handler = fn(&Broker, Call, Bytes) -> BoxFuture<'static, CallResult>;
 
 /// A supported API.
 pub struct Row {
@@ -43,7 +43,7 @@ pub struct Row {
 impl Row {
     /// Returns the highest supported version of the API. If `with_unstable` is set, that includes a version
     /// that Kafka still marks as unstable.
-    pub fn last(&self, with_unstable: bool) -> i16 {
+    pub(crate) fn last(&self, with_unstable: bool) -> i16 {
         self.max + i16::from(self.is_next_unstable && with_unstable)
     }
 }
@@ -411,12 +411,12 @@ const _: () = {
 };
 
 /// Returns the key and name of every API.
-pub fn names() -> impl Iterator<Item = (i16, &'static str)> {
+pub(crate) fn names() -> impl Iterator<Item = (i16, &'static str)> {
     TABLE.iter().map(|row| (row.key, row.name))
 }
 
 /// Returns the row for an API key.
-pub fn find(key: i16) -> Option<&'static Row> {
+pub(crate) fn find(key: i16) -> Option<&'static Row> {
     TABLE.iter().find(|row| row.key == key)
 }
 

@@ -23,7 +23,7 @@ const HEAD: usize = 8;
 const FETCH_ENTRY_BYTES: usize = 40;
 
 /// Runs a handler and charges its time to the client's request quota.
-pub fn run_handler(
+pub(crate) fn run_handler(
     handler: Handler,
     broker: &Broker,
     call: Call,
@@ -84,7 +84,7 @@ fn throttle_time_position(key: i16, version: i16, frame: &ResponseFrame) -> Opti
 }
 
 /// The quotas of a Fetch or ShareFetch request.
-pub struct FetchQuota<'a> {
+pub(crate) struct FetchQuota<'a> {
     call: &'a Call,
     byte_rate: Option<ClientQuota>,
     /// Number of leaders whose partitions the request reads. Quotas apply per broker, so an ingress grants the
@@ -94,7 +94,7 @@ pub struct FetchQuota<'a> {
 
 impl<'a> FetchQuota<'a> {
     /// Returns the client's quotas, or `None` if none applies to fetches.
-    pub fn of(call: &'a Call, count_leaders: impl FnOnce() -> usize) -> Option<Self> {
+    pub(crate) fn of(call: &'a Call, count_leaders: impl FnOnce() -> usize) -> Option<Self> {
         let byte_rate = call.quota(Quota::ConsumerByteRate);
         (byte_rate.is_some() || call.quota(Quota::RequestPercentage).is_some()).then(|| FetchQuota {
             call,
@@ -105,7 +105,7 @@ impl<'a> FetchQuota<'a> {
 
     /// Returns the size of the largest response that the byte rate admits.
     #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "the cast saturates")]
-    pub fn max_bytes(&self) -> usize {
+    pub(crate) fn max_bytes(&self) -> usize {
         self.byte_rate
             .as_ref()
             .map_or(usize::MAX, |quota| (quota.burst() as usize).saturating_mul(self.leaders))
@@ -113,14 +113,14 @@ impl<'a> FetchQuota<'a> {
 
     /// Returns whether a response with this many record bytes may be sent now. If not, throttles the client,
     /// which must get an empty response (KIP-219).
-    pub fn admit(&self, record_bytes: usize) -> bool {
+    pub(crate) fn admit(&self, record_bytes: usize) -> bool {
         let delay =
             self.byte_rate.as_ref().map(|quota| quota.delay_before(bytes(record_bytes / self.leaders)));
         self.call.throttle(delay.unwrap_or_default().max(self.call.request_throttle_time())).is_zero()
     }
 
     /// Charges the client for a response, given the record bytes of each partition.
-    pub fn record(&self, record_bytes: impl Iterator<Item = usize>) {
+    pub(crate) fn record(&self, record_bytes: impl Iterator<Item = usize>) {
         if let Some(quota) = &self.byte_rate {
             let size = record_bytes.fold(FETCH_ENTRY_BYTES, |size, bytes| size + FETCH_ENTRY_BYTES + bytes);
             self.call.throttle(quota.record(bytes(size / self.leaders)));
@@ -129,19 +129,19 @@ impl<'a> FetchQuota<'a> {
 }
 
 /// Converts a throttle time to the value of a response's `throttle_time_ms`.
-pub fn milliseconds(wait: Duration) -> i32 {
+pub(crate) fn milliseconds(wait: Duration) -> i32 {
     i32::try_from(wait.as_millis()).unwrap_or(i32::MAX)
 }
 
 /// Converts a byte count to the floating point type that quotas use.
-pub fn bytes(count: usize) -> f64 {
+pub(crate) fn bytes(count: usize) -> f64 {
     // Counts are capped at 4 GiB, which is larger than any request.
     u32::try_from(count).map_or(f64::from(u32::MAX), f64::from)
 }
 
 impl Call {
     /// Returns whether quotas may apply to this request. Brokers of the same cluster are exempt.
-    pub fn has_quotas(&self) -> bool {
+    pub(crate) fn has_quotas(&self) -> bool {
         self.peer().member.get().is_none() && self.node.view().image.users.has_quotas()
     }
 
@@ -165,7 +165,7 @@ impl Call {
 
     /// Records the client's usage, and returns its throttle time. Every quota in `used` can throttle the
     /// request, even with an amount of 0.
-    pub fn record_quota_usage(&self, used: &[(Quota, f64)]) -> Duration {
+    pub(crate) fn record_quota_usage(&self, used: &[(Quota, f64)]) -> Duration {
         self.record_quota_usage_for(self.node.id, used)
     }
 
@@ -184,7 +184,7 @@ impl Call {
     ///
     /// # Errors
     /// THROTTLING_QUOTA_EXCEEDED if the client is already above its controller mutation rate.
-    pub fn record_partition_mutations(&self, count: i32) -> Result<(), Refusal> {
+    pub(crate) fn record_partition_mutations(&self, count: i32) -> Result<(), Refusal> {
         let Some(quota) = self.quota(Quota::ControllerMutationRate) else { return Ok(()) };
         let head = &self.head;
         let is_older = |(key, from): &(ApiKey, i16)| *key as i16 == head.api_key && head.api_version < *from;

@@ -23,7 +23,7 @@ const PROCESSOR: i8 = 2;
 const SINK: i8 = 3;
 
 /// Handles StreamsGroupTopologyDescriptionUpdate.
-pub async fn handle(call: &Call, coordinators: &Coordinators, request: Request) -> Response {
+pub(crate) async fn handle(call: &Call, coordinators: &Coordinators, request: Request) -> Response {
     let Err(refusal) = keep(call, coordinators, &request).await else { return Response::default() };
     let error_message = Some(text(refusal.message)).filter(|message| !message.is_empty());
     Response { error_code: refusal.error.code(), error_message, ..Default::default() }
@@ -70,7 +70,7 @@ fn check(request: &Request) -> Result<Bytes, String> {
 }
 
 /// Decodes a stored topology description into the type of the StreamsGroupDescribe response.
-pub fn read(mut kept: Bytes) -> Option<shown::TopologyDescription> {
+pub(crate) fn read(mut kept: Bytes) -> Option<shown::TopologyDescription> {
     let description = Request::decode(&mut kept, STORAGE_VERSION).ok()?.topology_description;
     let parts = description.subtopologies.into_iter().map(|part| shown::TopologyDescriptionSubtopology {
         subtopology_id: part.subtopology_id,

@@ -42,13 +42,13 @@ const END_KNOWS_ABORTABLE: i16 = 4;
 
 /// Returns the error code to send to the client. Request versions below `knows_fenced` do not have
 /// PRODUCER_FENCED, so they get INVALID_PRODUCER_EPOCH instead.
-pub fn code(call: &Call, code: i16, knows_fenced: i16) -> i16 {
+pub(crate) fn code(call: &Call, code: i16, knows_fenced: i16) -> i16 {
     let is_unknown = code == Error::ProducerFenced.code() && call.head.api_version < knows_fenced;
     if is_unknown { ResponseError::InvalidProducerEpoch.code() } else { code }
 }
 
 /// Handles AddPartitionsToTxn.
-pub async fn add_partitions(
+pub(crate) async fn add_partitions(
     call: &Call,
     coordinators: &Coordinators,
     mirrors: &Mirrors,
@@ -233,7 +233,7 @@ fn build_response(
 }
 
 /// Handles AddOffsetsToTxn, which adds the group's partition of `__consumer_offsets` to the transaction.
-pub async fn add_offsets(
+pub(crate) async fn add_offsets(
     call: &Call,
     coordinators: &Coordinators,
     mirrors: &Mirrors,
@@ -265,7 +265,7 @@ pub async fn add_offsets(
 }
 
 /// Handles EndTxn.
-pub async fn end(
+pub(crate) async fn end(
     call: &Call,
     coordinators: &Coordinators,
     mirrors: &Mirrors,

@@ -52,7 +52,7 @@ const KNOWS_ABORTABLE: i16 = 4;
 const TOPIC_IDS: i16 = 6;
 
 /// Handles TxnOffsetCommit.
-pub async fn handle(
+pub(crate) async fn handle(
     call: &Call,
     coordinators: &Coordinators,
     mirrors: &Mirrors,

@@ -26,7 +26,7 @@ const UPGRADE: i8 = 1;
 const DOWNGRADES: [i8; 2] = [2, 3];
 
 /// Handles UpdateFeatures.
-pub async fn handle(call: &Call, request: UpdateFeaturesRequest) -> UpdateFeaturesResponse {
+pub(crate) async fn handle(call: &Call, request: UpdateFeaturesRequest) -> UpdateFeaturesResponse {
     let refused = update(call, &request).await.err();
     let code = refused.as_ref().map_or(0, |refusal| refusal.code.code());
     let message = refused.map(|refusal| StrBytes::from_string(refusal.message));

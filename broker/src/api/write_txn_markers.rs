@@ -23,7 +23,7 @@ use milena_protocol::tags::{ONLY_HANGING_TAG, RECEIPTS_TAG, REPEATED_TAG};
 use super::Call;
 
 /// Handles WriteTxnMarkers.
-pub async fn handle(
+pub(crate) async fn handle(
     call: &Call,
     coordinators: &Coordinators,
     request: WriteTxnMarkersRequest,

@@ -13,7 +13,7 @@ use milena_crds::{credentials::UserCredentials, listeners::ServedListener};
 use super::{Logins, Mechanism};
 
 /// The next message expected from the client.
-pub enum Exchange {
+pub(crate) enum Exchange {
     /// PLAIN: the client's only message, with the username and password.
     Plain,
     /// SCRAM: the client's first message, with the username.
@@ -28,7 +28,7 @@ pub enum Exchange {
 }
 
 /// What the broker does after it has accepted one SASL message from the client.
-pub enum Step {
+pub(crate) enum Step {
     /// Send this response and expect another message.
     Next(Exchange, Vec<u8>),
     /// Authentication succeeded. Send this final response.
@@ -46,7 +46,7 @@ pub struct Proven {
 
 impl Exchange {
     /// Returns the state in which the broker expects the first SASL message of `mechanism`.
-    pub fn begin(mechanism: Mechanism) -> Exchange {
+    pub(crate) fn begin(mechanism: Mechanism) -> Exchange {
         match mechanism {
             Mechanism::Plain => Exchange::Plain,
             Mechanism::Scram(scram) => Exchange::ScramFirst(scram),
@@ -58,7 +58,7 @@ impl Exchange {
     ///
     /// # Errors
     /// Authentication failed.
-    pub async fn answer(
+    pub(crate) async fn answer(
         self,
         logins: &Arc<Logins>,
         listener: &ServedListener,

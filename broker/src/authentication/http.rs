@@ -14,7 +14,7 @@ use super::{
 };
 
 /// The credentials that a client presents.
-pub struct Shown<'a> {
+pub(crate) struct Shown<'a> {
     /// The client's connection, including its TLS certificate.
     pub peer: &'a Peer,
     /// The mTLS listener whose CAs verified the client's certificate, or `None` if there is no verified
@@ -27,7 +27,7 @@ pub struct Shown<'a> {
 }
 
 /// An authenticated client.
-pub struct Admitted<'a> {
+pub(crate) struct Admitted<'a> {
     /// The listener that accepts the client's credentials.
     pub listener: &'a ServedListener,
     /// The principal that the client authenticated as.
@@ -42,7 +42,7 @@ impl Logins {
     ///
     /// # Errors
     /// Authentication failed.
-    pub async fn log_in_by_http<'a>(
+    pub(crate) async fn log_in_by_http<'a>(
         self: &Arc<Self>,
         listeners: &[&'a ServedListener],
         presented: Shown<'a>,
@@ -115,7 +115,7 @@ impl Logins {
 
 /// Parses the `Authorization` header. A password that looks like a JWT is also tried as a bearer token, for
 /// clients that support only Basic authentication.
-pub fn read_credentials(header: &[u8]) -> Vec<Credentials> {
+pub(crate) fn read_credentials(header: &[u8]) -> Vec<Credentials> {
     let header = String::from_utf8_lossy(header);
     let (scheme, rest) = header.trim().split_once(' ').unwrap_or_default();
     if scheme.eq_ignore_ascii_case("bearer") {

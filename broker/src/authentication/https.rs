@@ -12,7 +12,7 @@ const MAX_DOCUMENT: usize = 1 << 20;
 const IDLE: Duration = Duration::from_secs(10);
 
 /// An HTTPS client that verifies server certificates.
-pub struct Https(Client<Empty<Bytes>>);
+pub(crate) struct Https(Client<Empty<Bytes>>);
 
 impl Https {
     /// Creates a client that trusts these CAs (PEM). The default is the system's roots, or the bundled web
@@ -20,7 +20,7 @@ impl Https {
     ///
     /// # Errors
     /// The PEM contains no certificate.
-    pub fn new(authorities: Option<&str>) -> Result<Https, String> {
+    pub(crate) fn new(authorities: Option<&str>) -> Result<Https, String> {
         let config =
             ClientConfig { ca_pem: authorities, https_only: true, connect_timeout: None, idle_timeout: IDLE };
         config.build().map(Https).map_err(|error| format!("tlsTrustedCertificates: {error}"))
@@ -30,7 +30,7 @@ impl Https {
     ///
     /// # Errors
     /// The request failed or returned an error status.
-    pub async fn get(&self, place: &str) -> Result<Vec<u8>, String> {
+    pub(crate) async fn get(&self, place: &str) -> Result<Vec<u8>, String> {
         let uri: Uri = place.parse().map_err(|error: InvalidUri| error.to_string())?;
         // Keep user info, which may include a password, out of error messages.
         let place = format!("{}{}", uri.host().unwrap_or_default(), uri.path());

@@ -53,7 +53,7 @@ impl From<VerifyError> for Denied {
 }
 
 /// An issuer of bearer tokens, with its cached signing keys.
-pub struct Issuer {
+pub(crate) struct Issuer {
     source: Source,
     keys: ArcSwap<Jwks>,
     /// Time of the last JWKS fetch.
@@ -72,7 +72,7 @@ enum Source {
 
 impl Issuer {
     /// Creates the issuer for ServiceAccount tokens, starting with the keys cached in `file`.
-    pub fn api_server(client: ApiClient, file: PathBuf) -> Issuer {
+    pub(crate) fn api_server(client: ApiClient, file: PathBuf) -> Issuer {
         let known = fs::read(&file).ok().and_then(|text| Jwks::parse(&text).ok()).unwrap_or_default();
         Issuer::new(Source::ApiServer { client, file }, known)
     }
@@ -81,7 +81,7 @@ impl Issuer {
     ///
     /// # Errors
     /// The listener's configuration is invalid.
-    pub fn other(
+    pub(crate) fn other(
         issuer: Option<&str>,
         keys: Option<&str>,
         authorities: Option<&str>,
@@ -110,7 +110,7 @@ impl Issuer {
     ///
     /// # Errors
     /// The signature is invalid, or the keys are unavailable.
-    pub async fn verify(self: &Arc<Self>, token: &Jwt<'_>) -> Result<(), VerifyError> {
+    pub(crate) async fn verify(self: &Arc<Self>, token: &Jwt<'_>) -> Result<(), VerifyError> {
         match self.keys.load().verify(token) {
             Err(TokenError::UnknownKey(_)) => {}
             known => {
@@ -130,7 +130,7 @@ impl Issuer {
 
     /// Starts a background fetch of the issuer's signing keys if the last fetch is older than
     /// `REFRESH_INTERVAL`.
-    pub fn keep_fresh(self: &Arc<Self>) {
+    pub(crate) fn keep_fresh(self: &Arc<Self>) {
         let is_fresh = |last_fetch: &Option<Instant>| {
             last_fetch.is_some_and(|last_fetch| last_fetch.elapsed() < REFRESH_INTERVAL)
         };

@@ -16,7 +16,7 @@ use tokio::{sync::Semaphore, task::spawn_blocking};
 const MAX_CACHED_PASSWORDS: usize = 10_000;
 
 /// Checks passwords.
-pub struct Passwords {
+pub(crate) struct Passwords {
     /// Limits concurrent password checks to half the number of CPUs, which leaves the other CPUs for serving
     /// authenticated clients.
     at_a_time: Semaphore,
@@ -38,7 +38,7 @@ impl Default for Passwords {
 
 impl Passwords {
     /// Returns whether the password is correct.
-    pub async fn is_right(
+    pub(crate) async fn is_right(
         &self,
         credentials: Option<Arc<UserCredentials>>,
         login: PlainLogin,

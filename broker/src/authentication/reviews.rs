@@ -37,7 +37,7 @@ const PROVISIONAL_TTL: Duration = Duration::from_secs(10);
 const PREFIX: &str = "system:serviceaccount:";
 
 /// Validates ServiceAccount tokens with the API server's signing keys and with TokenReviews.
-pub struct ApiServer {
+pub(crate) struct ApiServer {
     client: ApiClient,
     keys: Arc<Issuer>,
     at_a_time: Semaphore,
@@ -46,7 +46,7 @@ pub struct ApiServer {
 }
 
 /// Result of validating a token.
-pub struct Checked {
+pub(crate) struct Checked {
     /// The principal, or the reason for the rejection.
     pub outcome: Result<Principal, Denied>,
     /// How long the result may be cached.
@@ -55,7 +55,7 @@ pub struct Checked {
 
 impl ApiServer {
     /// Creates a validator that caches the API server's keys in `file`.
-    pub fn new(client: ApiClient, file: PathBuf) -> ApiServer {
+    pub(crate) fn new(client: ApiClient, file: PathBuf) -> ApiServer {
         let keys = Arc::new(Issuer::api_server(client.clone(), file));
         ApiServer {
             client,
@@ -70,7 +70,7 @@ impl ApiServer {
     /// # Errors
     /// The signature is invalid. Unlike other rejections, this error is not cached, because detecting it
     /// needs no TokenReview and an attacker could fill the cache with forged tokens.
-    pub async fn check(
+    pub(crate) async fn check(
         &self,
         token: &str,
         jwt: &Jwt<'_>,

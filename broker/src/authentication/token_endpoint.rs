@@ -36,7 +36,7 @@ const HTTP: ServerConfig =
 ///
 /// # Errors
 /// The HTTP connection failed.
-pub async fn serve(
+pub(crate) async fn serve(
     connection: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
     logins: Arc<Logins>,
     peer: Arc<Peer>,

@@ -28,7 +28,7 @@ const SILENCE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 ///
 /// # Errors
 /// Authentication failed or timed out.
-pub async fn authenticate(
+pub(crate) async fn authenticate(
     mut connection: Connection,
     reader: &mut FrameReader,
     broker: &Arc<Broker>,
@@ -90,7 +90,7 @@ async fn until_evicted(broker: &Broker, peer: &Peer) -> io::Error {
 ///
 /// # Errors
 /// Authentication failed or timed out.
-pub async fn reauthenticate(
+pub(crate) async fn reauthenticate(
     connection: &mut Connection,
     reader: &mut FrameReader,
     broker: &Arc<Broker>,

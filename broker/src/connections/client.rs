@@ -86,7 +86,7 @@ enum Event {
 ///
 /// # Errors
 /// Any reason for closing other than a clean close by the client or a broker shutdown.
-pub async fn serve(
+pub(crate) async fn serve(
     connection: Connection,
     broker: Arc<Broker>,
     mut stop: watch::Receiver<bool>,

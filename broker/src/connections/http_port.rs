@@ -16,7 +16,7 @@ use tracing::debug;
 
 use crate::broker::Broker;
 use security::SecurityCache;
-pub use security::{HttpClient, Service};
+pub(crate) use security::{HttpClient, Service};
 
 /// Maximum number of connections. At the limit, a new connection evicts an existing one.
 const MAX_CONNECTIONS: usize = 1024;
@@ -26,20 +26,20 @@ const HTTP: ServerConfig = ServerConfig { max_head_bytes: 64 * 1024, ..ServerCon
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Returns the broker of this process that currently serves the port.
-pub type BrokerProvider = Box<dyn Fn() -> Option<Arc<Broker>> + Send + Sync>;
+pub(crate) type BrokerProvider = Box<dyn Fn() -> Option<Arc<Broker>> + Send + Sync>;
 
-pub struct HttpPort {
+pub(crate) struct HttpPort {
     pub broker: BrokerProvider,
     pub security: SecurityCache,
 }
 
 impl HttpPort {
-    pub fn new(service: Service, broker: BrokerProvider) -> Arc<HttpPort> {
+    pub(crate) fn new(service: Service, broker: BrokerProvider) -> Arc<HttpPort> {
         Arc::new(HttpPort { broker, security: SecurityCache::new(service) })
     }
 
     /// Passes requests to `handle` for as long as the process lives.
-    pub async fn serve<B, F>(
+    pub(crate) async fn serve<B, F>(
         self: Arc<Self>,
         listener: Listener,
         handle: impl Fn(Arc<HttpClient>, Request<Incoming>) -> F + Clone + Send + 'static,

@@ -45,7 +45,7 @@ enum Received {
 }
 
 /// Serves the link until it fails or the broker stops. `frames` may have buffered the first sections.
-pub async fn serve(
+pub(crate) async fn serve(
     connection: &Connection,
     mut frames: Frames,
     broker: &Broker,

@@ -34,7 +34,11 @@ const UNPROVEN_CONNECTION_LIMITS: ConnectionLimits = ConnectionLimits { all: 256
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Serves other brokers and the operator until `stop` turns true; returns once every connection has ended.
-pub async fn serve_internal_port(listener: Listener, broker: Arc<Broker>, stop: watch::Receiver<bool>) {
+pub(crate) async fn serve_internal_port(
+    listener: Listener,
+    broker: Arc<Broker>,
+    stop: watch::Receiver<bool>,
+) {
     let unproven = Arc::new(Connections::new(usize::MAX));
     let mut connections = JoinSet::new();
     let mut stopping = stop.clone();

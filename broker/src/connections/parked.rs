@@ -11,14 +11,14 @@ static BUDGET: LazyLock<Arc<Semaphore>> =
     LazyLock::new(|| Arc::new(Semaphore::new(process_budgets().parked_request_bytes())));
 
 /// Returns whether a request can wait for another client.
-pub fn is_long_poll(frame: &[u8]) -> bool {
+pub(crate) fn is_long_poll(frame: &[u8]) -> bool {
     [ApiKey::Fetch, ApiKey::ShareFetch, ApiKey::JoinGroup, ApiKey::SyncGroup]
         .into_iter()
         .any(|key| frame.starts_with(&(key as i16).to_be_bytes()))
 }
 
 /// Replaces a request's reservation, if it has one, with `bytes` of this budget. Returns false if they do not fit.
-pub fn park(reservation: &mut Option<OwnedSemaphorePermit>, bytes: usize) -> bool {
+pub(crate) fn park(reservation: &mut Option<OwnedSemaphorePermit>, bytes: usize) -> bool {
     let Some(held) = reservation.as_mut().filter(|held| !Arc::ptr_eq(held.semaphore(), &BUDGET)) else {
         return true;
     };

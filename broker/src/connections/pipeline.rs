@@ -17,7 +17,7 @@ const RETAINED_FRAME_BYTES: usize = 256;
 
 /// Pending requests, oldest first, and reusable buffers.
 #[derive(Default)]
-pub struct Pipeline {
+pub(crate) struct Pipeline {
     waiting: VecDeque<Waiting>,
     /// Number of pending requests that were appended locally.
     local: usize,
@@ -44,27 +44,27 @@ struct Waiting {
 
 impl Pipeline {
     /// Returns whether no Produce request is waiting for acknowledgment.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.waiting.is_empty()
     }
 
     /// Returns whether another request can be queued.
-    pub fn has_room(&self) -> bool {
+    pub(crate) fn has_room(&self) -> bool {
         self.local < MAX_WAITING_PRODUCES && self.forwarded_bytes < memory::budgets().forwarded_bytes()
     }
 
     /// Returns whether the oldest request was forwarded to its leaders.
-    pub fn is_oldest_forwarded(&self) -> bool {
+    pub(crate) fn is_oldest_forwarded(&self) -> bool {
         self.waiting.front().is_some_and(|oldest| oldest.forwarded_bytes.is_some())
     }
 
     /// Takes the reusable buffer for the next request's results.
-    pub fn outcomes(&mut self) -> Outcomes {
+    pub(crate) fn outcomes(&mut self) -> Outcomes {
         std::mem::take(&mut self.outcomes)
     }
 
     /// Queues a request of `bytes` bytes.
-    pub fn push(
+    pub(crate) fn push(
         &mut self,
         request: ProduceCall,
         bytes: usize,
@@ -81,7 +81,7 @@ impl Pipeline {
 
     /// Returns the memory of appended records to the request budget, so that a stalled follower does not block
     /// writes to other partitions.
-    pub fn park(&mut self) {
+    pub(crate) fn park(&mut self) {
         let local = self.waiting.iter_mut().filter(|waiting| waiting.forwarded_bytes.is_none());
         for waiting in local.take(self.local).filter(|waiting| waiting.memory.is_some()) {
             if let Some(bytes) = waiting.request.release_records() {
@@ -91,7 +91,7 @@ impl Pipeline {
     }
 
     /// Completes when the oldest request can be answered; never completes if the queue is empty. Cancel safe.
-    pub async fn ready(&mut self) {
+    pub(crate) async fn ready(&mut self) {
         match self.waiting.front_mut() {
             Some(first) => first.request.acknowledged(&self.waiter, &mut self.timeout).await,
             None => pending().await,
@@ -104,7 +104,7 @@ impl Pipeline {
     /// # Errors
     /// Fails if no response can be sent, as for a rejected `acks=0` request. The caller must close the
     /// connection.
-    pub fn take_response(&mut self) -> Result<Option<(&[u8], RequestTimer)>, CallError> {
+    pub(crate) fn take_response(&mut self) -> Result<Option<(&[u8], RequestTimer)>, CallError> {
         self.frame.clear();
         self.frame.shrink_to(RETAINED_FRAME_BYTES);
         let Some(first) = self.waiting.pop_front() else { return Ok(None) };

@@ -51,7 +51,11 @@ struct Ports {
 /// Serves clients until `stop` turns true, and returns once every connection has ended. `bound` holds the
 /// sockets that were bound at startup. If the control plane specifies no listeners, the first of these
 /// sockets becomes a plaintext listener.
-pub async fn serve_clients(bound: Vec<Listener>, broker: Arc<Broker>, mut stop: watch::Receiver<bool>) {
+pub(crate) async fn serve_clients(
+    bound: Vec<Listener>,
+    broker: Arc<Broker>,
+    mut stop: watch::Receiver<bool>,
+) {
     let Some(first) = bound.first().map(Listener::address) else { return };
     let mut wanted = broker.node.control.listeners(broker.node.id);
     let mut ports =

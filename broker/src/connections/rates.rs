@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 /// What to do with a new connection.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Admission {
+pub(crate) enum Admission {
     /// Serve the connection after this pause, during which the listener accepts no others.
     ServeAfter(Duration),
     /// The address exceeds its quota. Close the connection after this time, which slows down reconnects.
@@ -17,7 +17,7 @@ pub enum Admission {
 }
 
 /// The recent connections of all client listeners.
-pub struct ConnectionRates {
+pub(crate) struct ConnectionRates {
     started: Instant,
     total: SampledRate,
     by_address: HashMap<IpAddr, SampledRate>,
@@ -38,7 +38,12 @@ impl Default for ConnectionRates {
 
 impl ConnectionRates {
     /// Decides about a connection, and counts it if it is served. `address` is `None` if a proxy hides it.
-    pub fn admit(&mut self, config: &BrokerConfig, address: Option<IpAddr>, now: Instant) -> Admission {
+    pub(crate) fn admit(
+        &mut self,
+        config: &BrokerConfig,
+        address: Option<IpAddr>,
+        now: Instant,
+    ) -> Admission {
         let now = now.saturating_duration_since(self.started);
         let delay = |rate: &mut SampledRate, limit: i32| {
             rate.throttle_time(f64::from(limit), 1.0, now).min(SampledRate::SAMPLE)

@@ -32,7 +32,7 @@ const RETRY_TIMEOUT: Duration = Duration::from_secs(15);
 type Body = UnsyncBoxBody<Bytes, Infallible>;
 
 /// Serves the REST API for as long as the process lives. `only` restricts it to the clients of one Kafka listener.
-pub async fn serve_rest(listener: Listener, only: Option<String>, broker: BrokerProvider) {
+pub(crate) async fn serve_rest(listener: Listener, only: Option<String>, broker: BrokerProvider) {
     let port = HttpPort::new(Service::Rest(only), broker);
     let shared = (port.clone(), Arc::new(RestApi::new(memory::budgets().console_bytes() / 2)));
     port.serve(listener, move |client, request| {

@@ -37,7 +37,7 @@ struct Registry {
 }
 
 /// Serves the registry for as long as the process lives.
-pub async fn serve_schemas(listener: Listener, broker: BrokerProvider) {
+pub(crate) async fn serve_schemas(listener: Listener, broker: BrokerProvider) {
     let port = HttpPort::new(Service::Registry, broker);
     let registry = Arc::new(Registry { port: port.clone(), uploads: Uploads::new(MAX_LONG_BODIES) });
     port.serve(listener, move |client, request| {

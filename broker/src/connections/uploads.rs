@@ -19,7 +19,7 @@ const BUFFER_DIVISOR: usize = 8;
 const MAX_BUFFERED_BYTES: usize = 64 << 20;
 
 /// Limits on the request bodies of one port.
-pub struct Uploads {
+pub(crate) struct Uploads {
     /// Bytes that bodies without a turn may buffer. They are counted as they arrive.
     buffers: Semaphore,
     /// Turns to process a body, which takes several times its size in memory.
@@ -27,7 +27,7 @@ pub struct Uploads {
 }
 
 /// One request's share of the limits.
-pub struct Upload<'a> {
+pub(crate) struct Upload<'a> {
     uploads: &'a Uploads,
     buffered: Vec<SemaphorePermit<'a>>,
     turn: Option<SemaphorePermit<'a>>,
@@ -35,7 +35,7 @@ pub struct Upload<'a> {
 
 impl Uploads {
     /// Creates limits under which `turns` bodies are processed at a time.
-    pub fn new(turns: usize) -> Uploads {
+    pub(crate) fn new(turns: usize) -> Uploads {
         let bytes = MAX_BUFFERED_BYTES.min(memory::process_budgets().request_bytes() / BUFFER_DIVISOR);
         Uploads { buffers: Semaphore::new(bytes), turns: Semaphore::new(turns) }
     }
@@ -44,7 +44,7 @@ impl Uploads {
     ///
     /// # Errors
     /// The status and message for a body that is too slow, too long or truncated.
-    pub async fn read(
+    pub(crate) async fn read(
         &self,
         body: Incoming,
         limit: usize,
@@ -75,7 +75,7 @@ impl Uploads {
 
 impl Upload<'_> {
     /// Waits for a turn to process the body. The turn ends when this value is dropped.
-    pub async fn take_turn(&mut self) {
+    pub(crate) async fn take_turn(&mut self) {
         if self.turn.is_none() {
             self.turn = self.uploads.turns.acquire().await.ok();
             self.buffered.clear();

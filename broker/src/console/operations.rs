@@ -20,7 +20,7 @@ use crate::local_client::choose;
 /// Maximum number of restore points that are read from the bucket concurrently.
 const CONCURRENT_READS: usize = 8;
 
-pub struct BrokerOperations(pub Arc<Node>);
+pub(crate) struct BrokerOperations(pub Arc<Node>);
 
 impl Operations for BrokerOperations {
     fn has_connectors(&self) -> bool {

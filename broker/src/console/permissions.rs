@@ -17,7 +17,7 @@ use milena_crds::user::GROUP_PREFIX;
 use serde_json::{Value, json};
 
 /// Returns the super users, by the names under which their ACLs would be stored.
-pub fn super_users(users: &Users) -> impl Iterator<Item = &str> {
+pub(crate) fn super_users(users: &Users) -> impl Iterator<Item = &str> {
     let configured = users.authorization.iter().flat_map(|authorization| &authorization.super_users);
     configured.map(|user| user_of_principal(user).unwrap_or(user))
 }
@@ -25,7 +25,7 @@ pub fn super_users(users: &Users) -> impl Iterator<Item = &str> {
 /// Returns the allowed and denied operations, and the rules that decide them, on each resource pattern that an
 /// applicable ACL names.
 /// `allow_everyone` is the value of `allow.everyone.if.no.acl.found`.
-pub fn explain(
+pub(crate) fn explain(
     users: &Users,
     allow_everyone: bool,
     principal: &str,

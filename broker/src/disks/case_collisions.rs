@@ -12,7 +12,11 @@ use super::open::Opening;
 ///
 /// If `is_in_use` is true for the existing log's topic, the replica must not open, so its `dir` is cleared.
 /// Otherwise the existing log is renamed to a stray directory, which frees the path.
-pub fn reject_case_collisions(dirs: &LogDirs, openings: &mut [Opening], is_in_use: impl Fn(&str) -> bool) {
+pub(crate) fn reject_case_collisions(
+    dirs: &LogDirs,
+    openings: &mut [Opening],
+    is_in_use: impl Fn(&str) -> bool,
+) {
     let ignores_case = |opening: &Opening| opening.dir.as_ref().is_some_and(|dir| dir.ignores_case());
     if !openings.iter().any(ignores_case) {
         return;

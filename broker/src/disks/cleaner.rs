@@ -30,7 +30,7 @@ const STOP_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The log cleaner, which periodically finds the logs that are due for compaction and starts threads to
 /// compact them.
-pub struct Cleaner {
+pub(crate) struct Cleaner {
     since: Duration,
     pool: Arc<Pool>,
 }
@@ -75,7 +75,7 @@ impl Drop for Cleaner {
 
 impl Cleaner {
     /// Creates a cleaner whose replaced segments go to `remover`.
-    pub fn new(remover: FileRemover) -> Cleaner {
+    pub(crate) fn new(remover: FileRemover) -> Cleaner {
         let pool = Pool {
             remover,
             queue: Mutex::default(),
@@ -91,7 +91,7 @@ impl Cleaner {
 
     /// Applies the configuration and starts threads if there is work. `passed` is the time since the last
     /// call.
-    pub fn start_due(
+    pub(crate) fn start_due(
         &mut self,
         hosted: &Hosted,
         config: &BrokerConfig,
@@ -125,7 +125,7 @@ impl Cleaner {
     }
 
     /// Aborts running compactions and discards their output.
-    pub fn stop(&self) {
+    pub(crate) fn stop(&self) {
         self.pool.stop.store(true, Ordering::Release);
     }
 

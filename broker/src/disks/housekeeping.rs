@@ -25,7 +25,7 @@ const IMAGE_FS_PATH: &str = "/";
 
 /// Timers of the maintenance tasks.
 #[derive(Default)]
-pub struct Housekeeping {
+pub(crate) struct Housekeeping {
     since_retention: Duration,
     since_expiration: Duration,
     since_urgent_expiration: Duration,
@@ -48,7 +48,7 @@ impl Housekeeping {
     /// Checks whether the system clock has jumped since the broker last ran. If a log directory is on the
     /// Kubernetes node's own file system, also reserves free space there, so that the kubelet does not evict
     /// the pod for low disk space.
-    pub fn begin(node: &Node) -> Housekeeping {
+    pub(crate) fn begin(node: &Node) -> Housekeeping {
         doubts::resume(&node.dirs, clock::now_ms());
         node.metrics.restored_from_snapshot.set(node.dirs.were_restored().into());
         for dir in node.dirs.in_service().filter(|_| std::env::var_os(POD_ENV_VAR).is_some()) {
@@ -91,7 +91,7 @@ impl Housekeeping {
     }
 
     /// Starts the tasks that are due. `passed` is the time since the last call.
-    pub fn run_due(&mut self, node: &Arc<Node>, passed: Duration) {
+    pub(crate) fn run_due(&mut self, node: &Arc<Node>, passed: Duration) {
         let config = node.config();
         self.watch_clock(node, passed);
         self.raise_mark(&node.dirs);
@@ -117,12 +117,12 @@ impl Housekeeping {
 
     /// Waits for a checkpoint in progress. Call this before a log is opened or closed. Checkpoint files list logs
     /// by name, so a late write could give a new log the offsets of its predecessor.
-    pub fn wait_for_checkpoint(&mut self) {
+    pub(crate) fn wait_for_checkpoint(&mut self) {
         self.checkpoint.wait();
     }
 
     /// Waits for all tasks in progress, at shutdown.
-    pub fn wait_for_all(&mut self) {
+    pub(crate) fn wait_for_all(&mut self) {
         let Housekeeping { free_space, retention, expiration, checkpoint, noting_time, marking, .. } = self;
         [free_space, retention, expiration, checkpoint, noting_time, marking].into_iter().for_each(Job::wait);
     }
@@ -150,13 +150,13 @@ impl Housekeeping {
     /// Increments the `log-mark` counter one last time, at shutdown. The counter is stored both on disk and
     /// in the broker's Lease. Every earlier volume snapshot then holds a lower value than the Lease, so the
     /// broker notices if such a snapshot is restored.
-    pub fn raise_last_mark(&self, dirs: &LogDirs) {
+    pub(crate) fn raise_last_mark(&self, dirs: &LogDirs) {
         dirs.raise_mark();
     }
 
     /// Schedules a write of the offset checkpoint files after a replica was removed. The files are rewritten
     /// in full, which drops the removed replica's entries.
-    pub fn schedule_checkpoint(&mut self) {
+    pub(crate) fn schedule_checkpoint(&mut self) {
         self.since_checkpoint = Duration::MAX;
     }
 
@@ -165,7 +165,7 @@ impl Housekeeping {
     ///
     /// # Errors
     /// A write failed.
-    pub fn close(&mut self, dir: &LogDir, all: &[Arc<Partition>]) -> Result<(), StorageError> {
+    pub(crate) fn close(&mut self, dir: &LogDir, all: &[Arc<Partition>]) -> Result<(), StorageError> {
         self.cleaner.stop();
         let cleaned = cleaned_to(dir, all);
         let mut points = Vec::with_capacity(all.len());

@@ -47,7 +47,7 @@ const RETRY_TICKS: u32 = 30;
 
 /// Opens, closes and deletes a broker's logs to match the metadata image. It is the sole owner of the log
 /// directories.
-pub struct Manager {
+pub(crate) struct Manager {
     node: Arc<Node>,
     peers: Arc<Peers>,
     coordinators: Arc<Coordinators>,
@@ -83,7 +83,7 @@ impl Manager {
     /// Creates a manager. `peers` fetches records for the follower replicas. If `coordinators` cannot load a
     /// partition of an internal topic, the manager tells the control plane that this broker cannot serve that
     /// partition.
-    pub fn new(
+    pub(crate) fn new(
         peers: Arc<Peers>,
         coordinators: Arc<Coordinators>,
         archiver: Arc<Archiver>,
@@ -124,7 +124,7 @@ impl Manager {
     }
 
     /// Applies metadata images until shutdown, then closes all logs cleanly.
-    pub async fn run(mut self, mut stop: watch::Receiver<bool>) {
+    pub(crate) async fn run(mut self, mut stop: watch::Receiver<bool>) {
         let mut ticks: u32 = 0;
         let mut tick = tokio::time::interval(TICK);
         let (mut changes, config) = (self.node.view_changes(), self.node.config());

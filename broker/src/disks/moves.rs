@@ -51,7 +51,7 @@ struct State {
 }
 
 /// The move of one replica to another log directory.
-pub struct Move {
+pub(crate) struct Move {
     /// The replica that is being moved.
     pub replica: Arc<Partition>,
     /// Destination directory.
@@ -70,18 +70,18 @@ pub struct Move {
 
 impl Moves {
     /// Creates an empty queue. `throttle` limits the copy rate.
-    pub fn new(throttle: Arc<Throttle>) -> Moves {
+    pub(crate) fn new(throttle: Arc<Throttle>) -> Moves {
         Moves { state: Mutex::default(), throttle }
     }
 
     /// Requests a move of `replica` to the log directory `to`, and cancels any earlier move of it to a
     /// different directory. If `from` equals `to`, no new move starts.
-    pub fn request(self: &Arc<Moves>, replica: &Arc<Partition>, from: Arc<LogDir>, to: Arc<LogDir>) {
+    pub(crate) fn request(self: &Arc<Moves>, replica: &Arc<Partition>, from: Arc<LogDir>, to: Arc<LogDir>) {
         self.begin(replica, from, to, None);
     }
 
     /// Resumes a move that the last shutdown interrupted.
-    pub fn resume(
+    pub(crate) fn resume(
         self: &Arc<Moves>,
         replica: &Arc<Partition>,
         from: Arc<LogDir>,
@@ -132,7 +132,7 @@ impl Moves {
     /// Remembers, until shutdown, the log directory that a client requested for a partition that this broker
     /// does not host yet. Reassignment tools choose the directory before they assign the replica to the
     /// broker.
-    pub fn wish(&self, partition: PartitionKey, to: Arc<LogDir>) {
+    pub(crate) fn wish(&self, partition: PartitionKey, to: Arc<LogDir>) {
         let mut state = self.state.lock();
         state.preferred_dirs.retain(|(preferred, _)| *preferred != partition);
         if state.preferred_dirs.len() >= MAX_PREFERRED_DIRS {
@@ -142,19 +142,19 @@ impl Moves {
     }
 
     /// Removes and returns the preferred directory of a new partition, if a client set one.
-    pub fn take_wish(&self, partition: PartitionKey) -> Option<Arc<LogDir>> {
+    pub(crate) fn take_wish(&self, partition: PartitionKey) -> Option<Arc<LogDir>> {
         let mut state = self.state.lock();
         let at = state.preferred_dirs.iter().position(|(preferred, _)| *preferred == partition)?;
         state.preferred_dirs.remove(at).map(|(_, to)| to)
     }
 
     /// Returns all unfinished moves, for progress reports.
-    pub fn all(&self) -> Vec<Arc<Move>> {
+    pub(crate) fn all(&self) -> Vec<Arc<Move>> {
         self.state.lock().by_partition.values().cloned().collect()
     }
 
     /// Stops all moves at shutdown, and keeps their partial copies.
-    pub fn stop(&self) {
+    pub(crate) fn stop(&self) {
         let mut state = self.state.lock();
         state.stopped = true;
         state.queue.clear();
@@ -193,12 +193,12 @@ impl Moves {
 
 impl Move {
     /// Returns the number of bytes copied to the destination directory so far.
-    pub fn copied_bytes(&self) -> i64 {
+    pub(crate) fn copied_bytes(&self) -> i64 {
         self.copied_bytes.load(Ordering::Relaxed)
     }
 
     /// Returns how many offsets the destination log is behind the source log.
-    pub fn lag(&self) -> i64 {
+    pub(crate) fn lag(&self) -> i64 {
         let end = self.replica.reader().log_end_offset();
         end.saturating_sub(self.copied_end.load(Ordering::Relaxed)).max(0)
     }

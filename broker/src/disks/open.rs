@@ -16,7 +16,7 @@ use super::soft_deleted::relocate_by_topic_id;
 const MAX_OPEN_THREADS: usize = 8;
 
 /// A replica to open.
-pub struct Opening {
+pub(crate) struct Opening {
     /// The replica's topic.
     pub topic: Arc<Topic>,
     /// Partition index.
@@ -28,7 +28,7 @@ pub struct Opening {
 }
 
 /// Opens logs for this broker.
-pub struct Opener<'a> {
+pub(crate) struct Opener<'a> {
     /// This broker's ID and log generation. The generation changes whenever the broker may have lost records.
     pub me: Member,
     /// Callback that returns the last leader epoch in which an earlier process of this broker led a
@@ -60,7 +60,7 @@ enum Opened {
 impl Opener<'_> {
     /// Opens the replicas, and records each in `hosted` as open or failed. Returns the replicas whose topic
     /// had been soft-deleted and is now restored.
-    pub fn open(&self, hosted: &mut Hosted, openings: Vec<Opening>) -> Vec<Arc<Partition>> {
+    pub(crate) fn open(&self, hosted: &mut Hosted, openings: Vec<Opening>) -> Vec<Arc<Partition>> {
         let opened = if openings.len() < MAX_OPEN_THREADS {
             openings.iter().map(|opening| self.open_one(opening)).collect()
         } else {

@@ -15,7 +15,7 @@ use uuid::Uuid;
 
 /// Result of a scan for orphaned logs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct OrphanScan {
+pub(crate) struct OrphanScan {
     /// Number of logs removed because the cluster metadata lists their topic as deleted.
     pub deleted: usize,
     /// Logs removed because they were reassigned to other brokers.
@@ -31,7 +31,7 @@ pub struct OrphanScan {
 ///
 /// # Errors
 /// A directory cannot be read, or a log cannot be removed.
-pub fn scan(
+pub(crate) fn scan(
     dirs: &LogDirs,
     remover: &FileRemover,
     me: i32,
@@ -47,7 +47,7 @@ pub fn scan(
 ///
 /// # Errors
 /// The directory cannot be read.
-pub fn unserved(
+pub(crate) fn unserved(
     dir: &LogDir,
     image: &ClusterImage,
     hosted: &Hosted,

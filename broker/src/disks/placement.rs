@@ -12,7 +12,7 @@ use tracing::{error, info};
 const SIZE_GRANULARITY: u64 = 64 << 20;
 
 /// The online log directories and their usage.
-pub struct Placement<'a> {
+pub(crate) struct Placement<'a> {
     dirs: &'a LogDirs,
     choices: Vec<Choice>,
     remover: FileRemover,
@@ -26,7 +26,7 @@ struct Choice {
 
 impl<'a> Placement<'a> {
     /// Measures the usage of each directory, unless there is only one.
-    pub fn new(dirs: &'a LogDirs, hosted: &Hosted, remover: FileRemover) -> Placement<'a> {
+    pub(crate) fn new(dirs: &'a LogDirs, hosted: &Hosted, remover: FileRemover) -> Placement<'a> {
         let new = |dir: &Arc<LogDir>| Choice { dir: dir.clone(), bytes: 0, partitions: 0 };
         let mut choices: Vec<Choice> = dirs.in_service().map(new).collect();
         if choices.len() > 1 {
@@ -48,7 +48,7 @@ impl<'a> Placement<'a> {
     ///
     /// # Errors
     /// The log is in several directories, or in an unavailable one.
-    pub fn place(
+    pub(crate) fn place(
         &mut self,
         tp: &TopicPartition,
         has_log: bool,
@@ -126,7 +126,7 @@ fn finish_move(holding: &[&Arc<LogDir>], tp: &TopicPartition, remover: &FileRemo
 /// broker has left the ISR and ELR, it re-creates the log as a follower.
 ///
 /// A partition can have records in epoch 0, so it is only new if it `just_appeared` while the broker ran.
-pub fn is_expected_to_have_log(me: i32, state: &PartitionState, just_appeared: bool) -> bool {
+pub(crate) fn is_expected_to_have_log(me: i32, state: &PartitionState, just_appeared: bool) -> bool {
     let is_new = just_appeared && state.partition_epoch == 0;
     !is_new && (state.in_isr(me).is_some() || state.in_elr(me).is_some())
 }

@@ -16,7 +16,7 @@ use tracing::info;
 /// Removes from `hosted` the topic's replicas that are no longer assigned to broker `me`. Returns the removed
 /// replicas whose logs are open; they have stopped leading and following. A replica whose partition state is
 /// unknown is kept.
-pub fn remove_reassigned(hosted: &mut Hosted, topic: &Topic, me: i32) -> Vec<Arc<Partition>> {
+pub(crate) fn remove_reassigned(hosted: &mut Hosted, topic: &Topic, me: i32) -> Vec<Arc<Partition>> {
     let Some(known) = hosted.topic(topic.id) else { return Vec::new() };
     let elsewhere = |index: &i32| topic.partition(*index).is_some_and(|state| !state.replicas.contains(&me));
     let has_some = known.open.keys().chain(&known.failed).chain(known.offline.keys()).any(&elsewhere);

@@ -15,13 +15,13 @@ use milena_coordinators_io::{Coordinators, Orphans};
 use milena_crds::deleted::DeletedTopic;
 use milena_node::node::Node;
 use milena_records::deletion;
-use milena_replicas::{Hosted, Partition, View};
+use milena_replicas::{Hosted, Partition};
 use milena_storage::{CheckpointedOffsets, LogDir, LogDirs, PartitionDir, StorageError, TopicPartition};
 use tracing::{error, info, warn};
 use uuid::Uuid;
 
 /// Closes the replica of a soft-deleted topic, and keeps its log on disk.
-pub fn close_soft_deleted(replica: &Partition, dir: &LogDir) {
+pub(crate) fn close_soft_deleted(replica: &Partition, dir: &LogDir) {
     let (high_watermark, cleaned_to) = (replica.high_watermark(), replica.cleaned_to().unwrap_or(0));
     let Some(mut log) = replica.take_log() else { return };
     let log_start_offset = log.log_start_offset();
@@ -44,7 +44,7 @@ pub fn close_soft_deleted(replica: &Partition, dir: &LogDir) {
 ///
 /// # Errors
 /// The directory cannot be read.
-pub fn closed(dir: &LogDir, hosted: &Hosted) -> Result<Vec<PartitionDir>, StorageError> {
+pub(crate) fn closed(dir: &LogDir, hosted: &Hosted) -> Result<Vec<PartitionDir>, StorageError> {
     let here = hosted.replicas().filter(|replica| replica.lies_in(dir));
     let open: HashSet<TopicPartition> =
         here.map(|replica| TopicPartition::new(replica.topic.clone(), replica.index)).collect();
@@ -56,7 +56,7 @@ pub fn closed(dir: &LogDir, hosted: &Hosted) -> Result<Vec<PartitionDir>, Storag
 ///
 /// # Errors
 /// A directory cannot be read or modified.
-pub fn relocate_by_topic_id(
+pub(crate) fn relocate_by_topic_id(
     dirs: &LogDirs,
     hosted: &Hosted,
     wanted: &[(TopicPartition, Uuid)],
@@ -85,7 +85,7 @@ pub fn relocate_by_topic_id(
 
 /// Replicas whose logs were reopened after their topic had been soft-deleted or missing.
 #[derive(Default)]
-pub struct Reopened {
+pub(crate) struct Reopened {
     /// Topics that this process has seen as soft-deleted, and that are not served again yet.
     deleted: HashSet<Uuid>,
     /// Replicas that wait for a leader.
@@ -95,7 +95,7 @@ pub struct Reopened {
 impl Reopened {
     /// Adds replicas, and ends the open transactions of those that this broker now leads. If a topic was only
     /// missing, its coordinators decide, because they may still commit these transactions.
-    pub fn end_transactions(
+    pub(crate) fn end_transactions(
         &mut self,
         node: &Node,
         coordinators: &Arc<Coordinators>,
@@ -144,14 +144,6 @@ fn end_open_transactions(replica: &Partition) {
     }
 }
 
-/// Returns the bytes that soft-deleted topics use on this broker, by topic ID.
-///
-/// # Errors
-/// A directory cannot be read.
-pub fn sizes(dirs: &LogDirs, view: &View) -> Result<HashMap<Uuid, u64>, StorageError> {
-    sizes_of_closed(dirs, &view.hosted, &view.image.away.keys().copied().collect())
-}
-
 /// Returns the bytes that soft-deleted and missing topics use on this broker, by topic ID.
 pub(crate) fn sizes_of_restorable(node: &Node) -> Result<HashMap<Uuid, u64>, StorageError> {
     let (view, rollback) = (node.view(), node.control.rollback_report());
@@ -181,7 +173,7 @@ fn sizes_of_closed(
 
 /// Purges soft-deleted topics when a disk is low on space, before writes have to be rejected. Topics are
 /// purged one at a time, oldest first, on all brokers.
-pub fn purge_if_low_on_space(dirs: &LogDirs, node: &Node) {
+pub(crate) fn purge_if_low_on_space(dirs: &LogDirs, node: &Node) {
     let view = node.view();
     let mut short = dirs.in_service().filter(|dir| dir.is_low_on_space()).peekable();
     // Do not purge a topic while deleted log files are still being removed from disk, because their removal

@@ -11,16 +11,16 @@ use milena_node::node::Node;
 use tracing::warn;
 
 /// Whether this broker trusts batch headers. Once lost, the trust does not return.
-pub struct HeaderTrust(bool);
+pub(crate) struct HeaderTrust(bool);
 
 impl HeaderTrust {
     /// Reads the state from the log directories. Call this before logs are opened.
-    pub fn load(node: &Node) -> HeaderTrust {
+    pub(crate) fn load(node: &Node) -> HeaderTrust {
         HeaderTrust::save(node, node.dirs.in_service().all(|dir| dir.has_checked_timestamps()))
     }
 
     /// Ends the trust if a broker in `image` may hold unchecked batches. Call this before following its leaders.
-    pub fn update(&mut self, node: &Node, image: &ClusterImage) {
+    pub(crate) fn update(&mut self, node: &Node, image: &ClusterImage) {
         if self.0 && image.brokers.values().any(|broker| broker.features.level(CHECKED_TIMESTAMPS) == 0) {
             *self = HeaderTrust::save(node, false);
         }

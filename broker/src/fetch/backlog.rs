@@ -24,7 +24,7 @@ impl Available {
 
 /// The unread records of a fetch request's partitions.
 #[derive(Debug, Default)]
-pub struct Backlog {
+pub(crate) struct Backlog {
     /// The partitions that have anything, by their position in the session.
     partitions: HashMap<u32, Available>,
     bytes: usize,
@@ -35,12 +35,12 @@ pub struct Backlog {
 
 impl Backlog {
     /// Returns the number of bytes in all partitions.
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
 
     /// Returns whether a fetch of `partitions` partitions has `min_bytes`, or cannot get more by waiting.
-    pub fn is_enough(&self, min_bytes: usize, partitions: usize) -> bool {
+    pub(crate) fn is_enough(&self, min_bytes: usize, partitions: usize) -> bool {
         self.is_urgent || self.bytes >= min_bytes || self.complete >= partitions
     }
 

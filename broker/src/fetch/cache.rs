@@ -25,7 +25,7 @@ const EVICTION_MS: i64 = 120_000;
 
 /// Size limits of the cache.
 #[derive(Clone, Copy, Debug)]
-pub struct CacheLimits {
+pub(crate) struct CacheLimits {
     /// Maximum number of sessions (`max.incremental.fetch.session.cache.slots`).
     pub sessions: usize,
     /// Maximum number of partitions in all sessions (`milena.fetch.session.cache.partitions`).
@@ -54,7 +54,7 @@ struct Shard {
 
 /// A session in the cache.
 #[derive(Debug)]
-pub struct CachedSession {
+pub(crate) struct CachedSession {
     /// The session ID.
     pub id: i32,
     /// Whether the session identifies topics by ID.
@@ -67,7 +67,7 @@ pub struct CachedSession {
 
 /// The mutable state of a cached session.
 #[derive(Debug)]
-pub struct State {
+pub(crate) struct State {
     /// The session epoch that the client's next fetch request must carry.
     pub epoch: i32,
     /// The session's partitions.
@@ -76,19 +76,19 @@ pub struct State {
 
 impl CachedSession {
     /// Locks the session's state.
-    pub fn state(&self) -> MutexGuard<'_, State> {
+    pub(crate) fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock()
     }
 }
 
 /// Returns the next epoch. It wraps to 1, because 0 and -1 mean creating and closing a session.
-pub fn next_epoch(epoch: i32) -> i32 {
+pub(crate) fn next_epoch(epoch: i32) -> i32 {
     epoch.checked_add(1).unwrap_or(1)
 }
 
 impl SessionCache {
     /// Creates an empty cache that counts evictions in `evictions`.
-    pub fn new(limits: CacheLimits, evictions: Counter) -> SessionCache {
+    pub(crate) fn new(limits: CacheLimits, evictions: Counter) -> SessionCache {
         let shards = SHARDS.min(limits.sessions);
         let capacity =
             |shard: usize| limits.sessions / shards + usize::from(shard < limits.sessions % shards);
@@ -100,18 +100,18 @@ impl SessionCache {
     }
 
     /// Returns the number of sessions and their total number of partitions.
-    pub fn size(&self) -> (usize, usize) {
+    pub(crate) fn size(&self) -> (usize, usize) {
         let sessions = self.shards.iter().map(|shard| shard.sessions.lock().len()).sum();
         (sessions, self.partitions.load(Ordering::Relaxed))
     }
 
     /// Returns the session with this ID.
-    pub fn get(&self, id: i32) -> Option<Arc<CachedSession>> {
+    pub(crate) fn get(&self, id: i32) -> Option<Arc<CachedSession>> {
         self.shard(id)?.sessions.lock().get(&id).cloned()
     }
 
     /// Removes a session, if it exists.
-    pub fn remove(&self, id: i32) {
+    pub(crate) fn remove(&self, id: i32) {
         if let Some(shard) = self.shard(id) {
             let mut sessions = shard.sessions.lock();
             if let Some(kept) = sessions.remove(&id) {
@@ -122,7 +122,7 @@ impl SessionCache {
 
     /// Records a session's use and its new size. Returns false if the session was already removed, or is
     /// removed now because it exceeds the cache's partition limit.
-    pub fn touch(&self, kept: &Arc<CachedSession>, size: usize, now_ms: i64) -> bool {
+    pub(crate) fn touch(&self, kept: &Arc<CachedSession>, size: usize, now_ms: i64) -> bool {
         let Some(shard) = self.shard(kept.id) else { return false };
         let mut sessions = shard.sessions.lock();
         if !sessions.get(&kept.id).is_some_and(|known| Arc::ptr_eq(known, kept)) {
@@ -141,7 +141,7 @@ impl SessionCache {
 
     /// Moves a session into the cache after its first request, and returns its ID. If the cache is full, leaves
     /// `session` unchanged and returns 0.
-    pub fn admit(&self, session: &mut Session, by_topic_id: bool, now_ms: i64) -> i32 {
+    pub(crate) fn admit(&self, session: &mut Session, by_topic_id: bool, now_ms: i64) -> i32 {
         let size = session.len();
         if self.partitions.load(Ordering::Relaxed).saturating_add(size) > self.limits.partitions {
             self.evict_idle(now_ms);
@@ -168,7 +168,7 @@ impl SessionCache {
 
     /// Lets a connection keep the session of its full fetch, within the capacity that incremental sessions leave.
     /// They have priority: if they need that capacity later, the connection releases it after its next fetch.
-    pub fn retain_for(&self, connection: &PreviousFetch, session: Session) {
+    pub(crate) fn retain_for(&self, connection: &PreviousFetch, session: Session) {
         connection.retain(session, &self.full_fetch_budget, self.partitions.load(Ordering::Relaxed));
     }
 

@@ -9,7 +9,7 @@ use milena_replicas::{FetchFrom, Fetched, Partition, PartitionError, ReadLimits,
 /// First Fetch version that supports message format 1. Earlier versions support only format 0.
 const MAGIC_1: i16 = 2;
 /// First Fetch version that supports record batches (message format 2).
-pub const MAGIC_2: i16 = 4;
+pub(crate) const MAGIC_2: i16 = 4;
 /// Maximum decompressed size of the batches in one conversion.
 const MAX_DECOMPRESSED_BYTES: usize = 100 * 1024 * 1024;
 /// Size of the batches, in bytes, above which a conversion takes too long for a request thread.
@@ -22,7 +22,7 @@ const LONG_CONVERSION_BYTES: usize = 16 << 10;
 ///
 /// # Errors
 /// Those of [`Partition::fetch`], or a conversion error.
-pub fn fetch(
+pub(crate) fn fetch(
     version: i16,
     replica: &Partition,
     from: FetchFrom,

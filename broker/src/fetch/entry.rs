@@ -17,7 +17,7 @@ use super::{Nearby, backlog::Available, convert};
 
 /// How a request identifies a topic. From Fetch version 13 on, it uses the ID.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub enum TopicKey {
+pub(crate) enum TopicKey {
     /// The topic's name, before Fetch version 13.
     Name(Arc<str>),
     /// The topic's ID, from Fetch version 13 on.
@@ -36,7 +36,7 @@ impl TopicKey {
 
 /// The request's parameters for one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct PartitionParams {
+pub(crate) struct PartitionParams {
     /// The fetch offset.
     pub offset: i64,
     /// Maximum number of record bytes to return for this partition.
@@ -49,7 +49,7 @@ pub struct PartitionParams {
 
 /// Which batches without records a client gets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum EmptyBatches {
+pub(crate) enum EmptyBatches {
     /// All of them. A mirror needs the producers' sequence numbers that they hold.
     All,
     /// Only those that a consumer needs to advance.
@@ -60,7 +60,7 @@ pub enum EmptyBatches {
 
 /// The request's parameters for all partitions.
 #[derive(Clone, Debug)]
-pub struct FetchParams {
+pub(crate) struct FetchParams {
     /// Version of the request.
     pub version: i16,
     /// How far the client may read: to the high watermark, the last stable offset or the log end.
@@ -87,7 +87,7 @@ pub struct FetchParams {
 }
 
 /// The result of reading one partition.
-pub type Outcome = Result<Fetched, PartitionError>;
+pub(crate) type Outcome = Result<Fetched, PartitionError>;
 
 /// A fetch session's subscription to changes of one partition. When the partition changes, its replica adds
 /// `slot` (the partition's position in the session) to `mailbox`, which wakes a waiting fetch.
@@ -99,7 +99,7 @@ pub(super) struct Watch<'a> {
 
 /// The offsets that were last sent to the client, or -1 if none were.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct SentOffsets {
+pub(crate) struct SentOffsets {
     /// The high watermark.
     pub high_watermark: i64,
     /// The last stable offset.
@@ -110,7 +110,7 @@ pub struct SentOffsets {
 
 impl SentOffsets {
     /// No offsets.
-    pub const NOTHING: SentOffsets =
+    pub(crate) const NOTHING: SentOffsets =
         SentOffsets { high_watermark: -1, last_stable_offset: -1, log_start_offset: -1 };
 }
 

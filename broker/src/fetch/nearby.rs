@@ -45,7 +45,7 @@ impl Library {
 
 /// A consumer that should read from a replica in its own zone.
 #[derive(Clone, Debug)]
-pub struct Nearby {
+pub(crate) struct Nearby {
     zone: Arc<str>,
     /// Whether this broker is in the consumer's zone.
     pub(super) is_here: bool,
@@ -62,7 +62,7 @@ pub struct Nearby {
 impl Nearby {
     /// Determines the consumer's zone for follower fetching. Returns `None` if the consumer should read from
     /// leaders. `rack` is its `client.rack`, which may be empty.
-    pub fn of(node: &Node, peer: &Arc<Peer>, rack: &str) -> Option<Nearby> {
+    pub(crate) fn of(node: &Node, peer: &Arc<Peer>, rack: &str) -> Option<Nearby> {
         let geography = node.geography();
         let knows_clients = geography.clients.read_nearby && !geography.clients.is_empty();
         let selector = node.config().chosen_replica_selector();
@@ -90,13 +90,13 @@ impl Nearby {
 
     /// Returns whether every fetch response must name this broker as the preferred read replica. kafka-python
     /// needs that to keep reading from a follower.
-    pub fn needs_read_replica_hint(&self) -> bool {
+    pub(crate) fn needs_read_replica_hint(&self) -> bool {
         self.library == Library::KafkaPython && self.is_here
     }
 
     /// Returns whether the consumer is an old librdkafka, which sends ListOffsets to the follower that it
     /// reads from. If the follower rejected the request, the consumer would retry it forever.
-    pub fn asks_follower_for_offsets(&self) -> bool {
+    pub(crate) fn asks_follower_for_offsets(&self) -> bool {
         self.library == Library::OldLibrdkafka && self.is_here
     }
 

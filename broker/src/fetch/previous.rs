@@ -13,7 +13,7 @@ const MAX_WEIGHT_PER_PARTITION: usize = 4;
 
 /// The session of a connection's previous full fetch, with its share of the broker's budget.
 #[derive(Debug, Default)]
-pub struct PreviousFetch(Mutex<Retained>);
+pub(crate) struct PreviousFetch(Mutex<Retained>);
 
 #[derive(Debug, Default)]
 struct Retained {
@@ -24,7 +24,7 @@ struct Retained {
 
 impl PreviousFetch {
     /// Takes the retained session, or returns an empty session.
-    pub fn take(&self) -> Session {
+    pub(crate) fn take(&self) -> Session {
         self.0.lock().session.take().unwrap_or_default()
     }
 

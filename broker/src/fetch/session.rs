@@ -30,7 +30,7 @@ const NEXT_RESPONSE_DIVISOR: usize = 4;
 /// The partitions that a client fetches. Those that may have changed are queued. A partition that returned
 /// records moves to the back of the queue, so that none starves when a response cannot hold them all.
 #[derive(Debug, Default)]
-pub struct Session {
+pub(crate) struct Session {
     slots: Vec<Slot>,
     /// Number of partitions in the session.
     live: usize,
@@ -62,7 +62,7 @@ struct Slot {
 
 /// The result of one pass over a fetch session's queued partitions.
 #[derive(Debug, Default)]
-pub struct Round {
+pub(crate) struct Round {
     /// The read results, one for each partition that the pass visited, in the order of the session's queue.
     outcomes: Vec<Outcome>,
     /// Number of record bytes read from all partitions together.
@@ -77,7 +77,7 @@ pub struct Round {
 
 /// The response for one partition.
 #[derive(Debug)]
-pub struct PartitionResponse {
+pub(crate) struct PartitionResponse {
     /// The topic, as the client named it.
     pub topic: TopicKey,
     /// The partition index.
@@ -90,13 +90,13 @@ pub struct PartitionResponse {
 
 impl Session {
     /// Returns the number of partitions.
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.live
     }
 
     /// Returns the mailbox through which replicas report changed partitions and wake this session's waiting
     /// fetch.
-    pub fn mailbox(&self) -> &Arc<Mailbox> {
+    pub(crate) fn mailbox(&self) -> &Arc<Mailbox> {
         &self.mailbox
     }
 
@@ -123,7 +123,7 @@ impl Session {
     }
 
     /// Adds a partition, or updates its fetch parameters.
-    pub fn put(&mut self, topic: &TopicKey, index: i32, wanted: PartitionParams) {
+    pub(crate) fn put(&mut self, topic: &TopicKey, index: i32, wanted: PartitionParams) {
         let number = self.find_or_add(topic, index, wanted);
         if let Some(entry) = self.entry_mut(number) {
             entry.wanted = wanted;
@@ -132,7 +132,7 @@ impl Session {
     }
 
     /// Removes a partition, if it is in the session.
-    pub fn remove(&mut self, topic: &TopicKey, index: i32) {
+    pub(crate) fn remove(&mut self, topic: &TopicKey, index: i32) {
         if let Some(number) = self.by_partition.get(&(topic.clone(), index)).copied() {
             self.clear(number);
         }
@@ -152,7 +152,7 @@ impl Session {
     }
 
     /// Returns the session's topics for which the client's Read permission still has to be checked.
-    pub fn undecided_topics(&self, view: &View, permissions: &Permissions) -> Vec<Arc<str>> {
+    pub(crate) fn undecided_topics(&self, view: &View, permissions: &Permissions) -> Vec<Arc<str>> {
         let name = |entry: &Entry| entry.topic_name(view);
         let mut topics: Vec<Arc<str>> = if self.decided == permissions.stamp() {
             self.queued().filter(|entry| entry.is_undecided()).filter_map(name).collect()
@@ -179,7 +179,7 @@ impl Session {
     }
 
     /// Brings the queue up to date. Call this before reading or measuring the queued partitions.
-    pub fn refresh(&mut self, view: &Arc<View>, params: &FetchParams) {
+    pub(crate) fn refresh(&mut self, view: &Arc<View>, params: &FetchParams) {
         self.reauthorize_if_changed(&params.permissions);
         // Another isolation level can expose records in partitions that have not changed.
         if self.reach.replace(params.reach).is_some_and(|before| before != params.reach) {
@@ -192,7 +192,7 @@ impl Session {
 
     /// Returns the replicas whose leaders count toward the request's quota: those of the queued partitions, or
     /// all of them in a full fetch from an ingress.
-    pub fn quota_replicas(&self, view: &View) -> Vec<Arc<Partition>> {
+    pub(crate) fn quota_replicas(&self, view: &View) -> Vec<Arc<Partition>> {
         let replica = |entry: &Entry| entry.replica(view).ok();
         if self.is_full_fetch() && self.entries().any(|entry| entry.may_be_ingress) {
             return self.entries().filter_map(replica).collect();
@@ -210,7 +210,7 @@ impl Session {
 
     /// Reads the partitions that are queued as possibly changed. A full fetch visits all of them
     /// even after the byte limit is reached.
-    pub fn read(&mut self, view: &View, params: &FetchParams) -> Round {
+    pub(crate) fn read(&mut self, view: &View, params: &FetchParams) -> Round {
         let mut round = Round::default();
         let mut left = params.max_bytes;
         let mut in_memory = 0;
@@ -284,7 +284,7 @@ impl Session {
     }
 
     /// Measures the queued partitions without reading their records. Stops once it has found `max_bytes`.
-    pub fn measure_queued(&mut self, view: &View, params: &FetchParams, max_bytes: usize) -> Backlog {
+    pub(crate) fn measure_queued(&mut self, view: &View, params: &FetchParams, max_bytes: usize) -> Backlog {
         let mut backlog = Backlog::default();
         for number in self.queue.iter().copied() {
             let Some(entry) = entry_of(&mut self.slots, number) else { continue };
@@ -299,7 +299,12 @@ impl Session {
     }
 
     /// Updates `backlog` for the partitions that have changed, and returns whether the fetch should read.
-    pub fn measure_changed(&mut self, view: &View, params: &FetchParams, backlog: &mut Backlog) -> bool {
+    pub(crate) fn measure_changed(
+        &mut self,
+        view: &View,
+        params: &FetchParams,
+        backlog: &mut Backlog,
+    ) -> bool {
         if self.decided != params.permissions.stamp() {
             return true;
         }
@@ -317,7 +322,7 @@ impl Session {
 
     /// Records the read results in `round` as sent, and returns the partitions that changed, in the order in
     /// which they were read.
-    pub fn commit(&mut self, round: Round) -> Vec<PartitionResponse> {
+    pub(crate) fn commit(&mut self, round: Round) -> Vec<PartitionResponse> {
         self.read_ahead.end_round();
         let mut responses = Vec::new();
         // The partitions that got no records because the response was full. They go back to the front of the

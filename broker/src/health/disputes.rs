@@ -34,7 +34,6 @@ fn describe(replica: &Partition) -> Option<(Reason, String)> {
              the other replicas, or give up the records by setting min.insync.replicas to 1"
             ),
         ),
-        _ => return None,
     };
     Some((reason, format!("{}: {message}", replica.name())))
 }

@@ -22,7 +22,7 @@ const MAX_CONCURRENT: usize = 16;
 const REPORT_MS: i64 = 24 * 60 * 60 * 1000;
 
 /// Returns one notice for each partition and finding.
-pub async fn elections(archiver: &Archiver) -> Vec<ElectionNotice> {
+pub(crate) async fn elections(archiver: &Archiver) -> Vec<ElectionNotice> {
     let node = &*archiver.node;
     let (view, deadline) = (node.view(), Instant::now() + BUCKET_TIMEOUT);
     let (mut notices, mut lookups) = (Vec::new(), Vec::new());

@@ -9,7 +9,7 @@ use milena_replicas::{Partition, clock};
 use milena_storage::clock::{doubted_ms, lead_ms, trusted_now_ms};
 
 /// Returns one entry for each kind of hold.
-pub fn holds(node: &Node) -> Vec<BrokerCondition> {
+pub(crate) fn holds(node: &Node) -> Vec<BrokerCondition> {
     let (view, now_ms) = (node.view(), trusted_now_ms(clock::now_ms()));
     let mut holds = Vec::from_iter(clock_jump());
     for replica in view.hosted.replicas() {

@@ -13,7 +13,7 @@ type ByDirectory = Family<[(&'static str, String); 1], Gauge>;
 
 /// Gauges that are computed for each scrape.
 #[derive(Default)]
-pub struct HealthMetrics {
+pub(crate) struct HealthMetrics {
     blocked_partitions: Gauge,
     blocked_seconds: Family<[(&'static str, &'static str); 1], Counter<f64, AtomicU64>>,
     size_bytes: ByDirectory,
@@ -24,7 +24,7 @@ pub struct HealthMetrics {
 
 impl HealthMetrics {
     /// Creates the gauges and adds them to `registry`.
-    pub fn register(registry: &mut Registry) -> HealthMetrics {
+    pub(crate) fn register(registry: &mut Registry) -> HealthMetrics {
         let metrics = HealthMetrics::default();
         let help =
             "Partitions led here that cannot acknowledge writes, for a cause other than min.insync.replicas";
@@ -43,7 +43,7 @@ impl HealthMetrics {
     }
 
     /// Updates the gauges.
-    pub fn refresh(&self, peers: &Peers) {
+    pub(crate) fn refresh(&self, peers: &Peers) {
         let blocked: usize = super::blocked_partitions(peers).values().map(|blocked| blocked.count).sum();
         self.blocked_partitions.set(i64::try_from(blocked).unwrap_or(i64::MAX));
         for (cause, time) in milena_isolation::blocked_times() {

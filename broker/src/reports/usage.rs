@@ -9,7 +9,7 @@ use milena_replicas::{Partition, TrafficRates};
 use milena_storage::LogDirs;
 
 /// Returns current sizes, and the traffic since the last call. Blocks on file system calls.
-pub fn measure(node: &Node) -> Response {
+pub(crate) fn measure(node: &Node) -> Response {
     let mut response = Response { broker: node.id, epoch: node.epoch(), ..Response::default() };
     if !node.is_ready() {
         return response;

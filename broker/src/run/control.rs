@@ -27,7 +27,7 @@ const COMMAND_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A command for a running process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ControlCommand {
+pub(crate) enum ControlCommand {
     /// Stop one broker cleanly.
     Stop(i32),
     /// Start a stopped broker.
@@ -50,13 +50,13 @@ impl ControlCommand {
 }
 
 /// A command and the channel for its result.
-pub struct Request {
+pub(crate) struct Request {
     pub order: ControlCommand,
     pub reply: oneshot::Sender<Result<String, String>>,
 }
 
 /// Accepts commands for the life of the process. Failing to bind the socket is not fatal.
-pub fn orders(data_dir: &Path) -> mpsc::Receiver<Request> {
+pub(crate) fn orders(data_dir: &Path) -> mpsc::Receiver<Request> {
     let (sender, orders) = mpsc::channel(1);
     let path = data_dir.join(SOCKET);
     // Remove a socket left by a killed process. The directory lock guarantees that no other process uses it.
@@ -120,7 +120,7 @@ async fn serve(stream: UnixStream, orders: &mpsc::Sender<Request>) -> std::io::R
 ///
 /// # Errors
 /// No process runs there, or the command failed.
-pub fn send_command(data_dir: &Path, command: &Command) -> Result<(), String> {
+pub(crate) fn send_command(data_dir: &Path, command: &Command) -> Result<(), String> {
     let path = data_dir.join(SOCKET);
     let order = match command {
         Command::Stop { broker } => format!("stop {broker}\n"),

@@ -19,7 +19,7 @@ const RETENTION: &str = "log.retention.ms";
 
 /// The configuration that a broker was started with. Dynamic configuration from the cluster takes precedence
 /// over it.
-pub struct StartupConfig {
+pub(crate) struct StartupConfig {
     /// The broker config from the KafkaCluster, which the operator writes to the mounted config file. Empty
     /// in standalone mode.
     file: Values,
@@ -32,7 +32,7 @@ pub struct StartupConfig {
 impl StartupConfig {
     /// Creates the startup config from the config file that the operator wrote (`file`), the command line
     /// (`given`), and the replication throttle rates that an earlier Milena version saved on disk (`former`).
-    pub fn new(file: Values, given: Values, former: LegacyThrottles) -> StartupConfig {
+    pub(crate) fn new(file: Values, given: Values, former: LegacyThrottles) -> StartupConfig {
         StartupConfig { file, given, former, waiting: BTreeSet::new() }
     }
 
@@ -43,7 +43,7 @@ impl StartupConfig {
     /// The file is not trusted because it comes from a ConfigMap: a user who may only write ConfigMaps must
     /// not be able to configure brokers.
     #[must_use]
-    pub fn in_cluster(self, image: &ClusterImage) -> StartupConfig {
+    pub(crate) fn in_cluster(self, image: &ClusterImage) -> StartupConfig {
         if image.cluster_id.is_empty() {
             return self;
         }
@@ -55,7 +55,7 @@ impl StartupConfig {
     }
 
     /// Returns the configuration layers of a broker.
-    pub fn layers(&self, broker: i32, image: &ClusterImage) -> Layers {
+    pub(crate) fn layers(&self, broker: i32, image: &ClusterImage) -> Layers {
         let former = self.former.values();
         if image.cluster_id.is_empty() {
             // An empty cluster ID means that the cluster metadata is not loaded yet, so `image` lacks the
@@ -95,7 +95,7 @@ impl StartupConfig {
     }
 
     /// Applies configuration changes until shutdown.
-    pub async fn apply_changes(mut self, node: Arc<Node>, mut stop: watch::Receiver<bool>) {
+    pub(crate) async fn apply_changes(mut self, node: Arc<Node>, mut stop: watch::Receiver<bool>) {
         let mut images = node.control.image();
         loop {
             let image = images.borrow_and_update().clone();

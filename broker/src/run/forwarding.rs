@@ -15,14 +15,14 @@ const REPLICATION_WAIT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Sends the collected batches to their leaders now, and later batches without delay.
-pub async fn flush(node: &Node) {
+pub(crate) async fn flush(node: &Node) {
     // `Running::stop` waits again, and reports requests that are left.
     let _ = timeout(MAX_BUCKET_WAIT, node.transport.begin_shutdown()).await;
 }
 
 /// Holds forwarded batches for the next leaders, and waits until the earlier batches are committed. The election
 /// then truncates none.
-pub async fn pause_appends(node: &Node) {
+pub(crate) async fn pause_appends(node: &Node) {
     node.transport.set_handing_over(true);
     let view = node.view();
     let mut waiting: Vec<_> = view.hosted.replicas().filter(|replica| replica.may_be_ingress()).collect();
@@ -41,13 +41,13 @@ pub async fn pause_appends(node: &Node) {
 }
 
 /// Ends [`pause_appends`], and wakes the batches that still wait for a next leader.
-pub fn resume_appends(node: &Node) {
+pub(crate) fn resume_appends(node: &Node) {
     node.transport.set_handing_over(false);
     node.announce_change();
 }
 
 /// Returns the time for which batches can still arrive at a former leader.
-pub fn relay_period(node: &Node) -> Duration {
+pub(crate) fn relay_period(node: &Node) -> Duration {
     if !node.view().hosted.replicas().any(|replica| replica.may_be_ingress()) {
         return Duration::ZERO;
     }

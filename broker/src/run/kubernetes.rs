@@ -58,7 +58,7 @@ const MAX_CONFIG_FILE_BYTES: u64 = 1024 * 1024;
 const TERMINATION_DELAY: Duration = Duration::from_millis(1500);
 
 /// Runs until SIGTERM or Ctrl-C.
-pub async fn run(mut cli: Cli) -> Result<(), String> {
+pub(crate) async fn run(mut cli: Cli) -> Result<(), String> {
     listen_on_both_families(&mut cli);
     let mut signals = StopSignals::install()?;
     let place = BrokerIdentity::from_args(

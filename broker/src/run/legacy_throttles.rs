@@ -21,14 +21,14 @@ const MIGRATION_RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// The replication throttle rates in an earlier release's file. They apply until they are migrated.
 #[derive(Default)]
-pub struct LegacyThrottles {
+pub(crate) struct LegacyThrottles {
     path: Option<PathBuf>,
     values: Values,
 }
 
 impl LegacyThrottles {
     /// Loads the rates from a data directory, if it has any.
-    pub fn load(dir: &Path) -> LegacyThrottles {
+    pub(crate) fn load(dir: &Path) -> LegacyThrottles {
         let path = dir.join(FILE);
         let text = match fs::read_to_string(&path) {
             Ok(text) => text,
@@ -49,14 +49,14 @@ impl LegacyThrottles {
     }
 
     /// Returns the replication throttle rates as broker config values.
-    pub fn values(&self) -> Values {
+    pub(crate) fn values(&self) -> Values {
         self.values.clone()
     }
 
     /// Copies the throttle rates from the file that an earlier Milena version wrote to this broker's dynamic
     /// configuration. A rate that is already set there is not overwritten. The future never completes if
     /// there is no file to migrate.
-    pub async fn hand_over(&mut self, node: &Node) {
+    pub(crate) async fn hand_over(&mut self, node: &Node) {
         let Some(path) = &self.path else { return std::future::pending().await };
         loop {
             let settings = node.control.image().borrow().settings.clone();

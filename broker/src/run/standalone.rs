@@ -42,7 +42,7 @@ use crate::{
     zookeeper,
 };
 use banner::{ADDRESSES_FILE, Addresses, Banner};
-pub use data_dirs::main_dir;
+pub(crate) use data_dirs::main_dir;
 use data_dirs::{ClusterData, OBJECTS};
 use fleet::Fleet;
 use identity::NewIds;
@@ -53,10 +53,10 @@ use ports::SharedPorts;
 
 /// The reason why a process cannot start or continue. If it cannot bind a port at startup, this is a
 /// [`milena_net::BindError`].
-pub type ServeError = Box<dyn Error + Send + Sync>;
+pub(crate) type ServeError = Box<dyn Error + Send + Sync>;
 
 /// Describes a process whose brokers have started serving.
-pub struct Serving {
+pub(crate) struct Serving {
     /// Address of the first broker.
     pub address: SocketAddr,
     /// Address of the schema registry, or `None` if it is not listening.
@@ -66,14 +66,14 @@ pub struct Serving {
 }
 
 /// Runs until SIGTERM or Ctrl-C.
-pub async fn run(cli: Cli) -> Result<(), String> {
+pub(crate) async fn run(cli: Cli) -> Result<(), String> {
     let mut signals = StopSignals::install()?;
     let on_serving = |serving: Serving| print_line(&serving.banner);
     serve(cli, &on_serving, Box::pin(signals.wait())).await.map_err(|error| error.to_string())
 }
 
 /// Runs until `stop` completes with the reason for stopping.
-pub fn serve<'a>(
+pub(crate) fn serve<'a>(
     cli: Cli,
     on_serving: &'a dyn Fn(Serving),
     stop: LocalBoxFuture<'a, &'static str>,

@@ -18,7 +18,7 @@ type Need = (AclOperation, AclResourceType, String);
 
 /// Handles a schema registry request by calling `response`, which gets a function that checks the requester's
 /// permissions. If `requester` is `None`, everything is allowed. If `response` pauses, it is called again.
-pub async fn decide(
+pub(crate) async fn decide(
     node: &Node,
     requester: Option<&Requester>,
     request: &Request,
@@ -78,7 +78,7 @@ fn need(access: Access, subject: Option<&str>) -> (AclOperation, AclResourceType
 }
 
 /// Writes a registry change to the audit log.
-pub fn audit_change(node: &Node, requester: &Requester, method: Method, target: &str) {
+pub(crate) fn audit_change(node: &Node, requester: &Requester, method: Method, target: &str) {
     let operation = match method {
         Method::Delete => AclOperation::Delete,
         Method::Put => AclOperation::AlterConfigs,

@@ -5,9 +5,10 @@ use std::sync::{Arc, atomic::Ordering};
 
 use milena_config::TopicConfig;
 use milena_control::Scope;
+use milena_isolation::aside;
 use milena_records::{Batches, RecordsError};
 use milena_registry::{Error, TOPIC};
-use milena_replicas::{clock::steady_ms, stalls::aside};
+use milena_replicas::clock::steady_ms;
 use tracing::warn;
 
 use super::{SchemaSnapshot, Schemas, source::Source, unavailable};
@@ -21,7 +22,7 @@ const LONG_READ: usize = 64 * 1024;
 /// The progress of reading the `_schemas` topic. Only one task uses it at a time. If that task is canceled,
 /// the next task continues where it stopped.
 #[derive(Default)]
-pub struct Reader {
+pub(crate) struct Reader {
     /// The schema registry state built from the records read so far. It is used for requests only once the
     /// read has reached the high watermark of `_schemas`.
     read: SchemaSnapshot,

@@ -26,7 +26,7 @@ const FETCH_VERSION: i16 = 11;
 
 /// A handle for reading `_schemas` from the broker that leads it. The handle is tied to one leader epoch: all
 /// reads fail once a newer epoch has started.
-pub struct Source {
+pub(crate) struct Source {
     pub topic: Arc<Topic>,
     pub leader: i32,
     pub leader_epoch: i32,
@@ -36,7 +36,7 @@ pub struct Source {
 
 impl Source {
     /// Returns the current leader of `_schemas`, or `None` if that topic does not exist.
-    pub fn find(archiver: &Archiver) -> Result<Option<Source>, Error> {
+    pub(crate) fn find(archiver: &Archiver) -> Result<Option<Source>, Error> {
         let node = &archiver.node;
         if !node.is_ready() || archiver.is_restoring() {
             return Err(unavailable("the broker is starting"));
@@ -60,7 +60,7 @@ impl Source {
     }
 
     /// Returns the high watermark. Fails while a new leader does not know it yet (safety rule 4).
-    pub async fn committed_end(&self, peers: &Peers) -> Result<i64, Error> {
+    pub(crate) async fn committed_end(&self, peers: &Peers) -> Result<i64, Error> {
         let Some(replica) = &self.replica else { return self.fetch_offset(peers, LATEST).await };
         let end = replica.latest_offset(Reach::HighWatermark).map_err(unavailable)?;
         replica.check_epoch(self.leader_epoch).map_err(unavailable)?;
@@ -68,7 +68,7 @@ impl Source {
     }
 
     /// Returns the log start offset.
-    pub async fn start(&self, peers: &Peers) -> Result<i64, Error> {
+    pub(crate) async fn start(&self, peers: &Peers) -> Result<i64, Error> {
         match &self.replica {
             Some(replica) => Ok(replica.earliest_offset().map_err(unavailable)?.offset),
             None => self.fetch_offset(peers, EARLIEST).await,
@@ -76,7 +76,7 @@ impl Source {
     }
 
     /// Reads committed batches, starting with the one that contains `offset`.
-    pub async fn read(&self, peers: &Peers, offset: i64) -> Result<Bytes, Error> {
+    pub(crate) async fn read(&self, peers: &Peers, offset: i64) -> Result<Bytes, Error> {
         let Some(replica) = &self.replica else { return self.fetch_records(peers, offset).await };
         let (leader_epoch, reach) = (self.leader_epoch, Reach::HighWatermark);
         let from = FetchFrom { offset, leader_epoch, last_fetched_epoch: -1, reach, any_replica: false };
@@ -111,7 +111,7 @@ impl Source {
 
     /// Returns a retriable error for a failed request to the leader of `_schemas`. The message includes the
     /// leader's broker ID.
-    pub fn failed(&self, why: &dyn std::fmt::Display) -> Error {
+    pub(crate) fn failed(&self, why: &dyn std::fmt::Display) -> Error {
         unavailable(format!("the request to its leader, broker {}, failed: {why}", self.leader))
     }
 }

@@ -25,7 +25,7 @@ const MAX_CACHED_LOOKUPS: usize = 64;
 
 /// Freshness of the registry snapshot for a Produce request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Freshness {
+pub(crate) enum Freshness {
     /// The cached schemas were not refreshed for this request. If a batch uses a schema that is not in the
     /// cache, the batch waits for a refresh and is then validated again.
     Unchecked,
@@ -39,7 +39,7 @@ pub enum Freshness {
 impl Schemas {
     /// Refreshes this broker's cached schemas from `_schemas`, on behalf of a produced batch that waits for
     /// schema validation.
-    pub async fn refresh_for_producer(&self) -> Freshness {
+    pub(crate) async fn refresh_for_producer(&self) -> Freshness {
         // Extend the lifetime of the cached schemas before the refresh starts, not after it. If the leader of
         // `_schemas` is slow, only this producer then waits, while other producers keep using the cache.
         self.node.schemas.trusted_until_ms.store(steady_ms() + SNAPSHOT_TTL_MS, Ordering::Relaxed);
@@ -56,7 +56,7 @@ impl Schemas {
 /// # Errors
 /// INVALID_RECORD if the batch is rejected. Other errors mean that the cached schemas must be refreshed
 /// first, or that `_schemas` cannot be read.
-pub fn check_records(
+pub(crate) fn check_records(
     node: &Node,
     replica: &Partition,
     demands: SchemaValidation,

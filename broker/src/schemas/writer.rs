@@ -6,11 +6,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use milena_cluster_protocol::schemas::{Request as SchemaRequest, Response as SchemaResponse};
+use milena_isolation::aside;
 use milena_node::topics;
 use milena_peers::PeerRequestError;
 use milena_records::BatchBuilder;
 use milena_registry::{Error, Outcome, Progress, Record, Reply, Request, TOPIC};
-use milena_replicas::{Partition, clock::now_ms, stalls::aside};
+use milena_replicas::{Partition, clock::now_ms};
 use tokio::{task::yield_now, time::timeout};
 
 use super::{SchemaSnapshot, Schemas, evaluate, lock_for_parsing, source::Source, unavailable};

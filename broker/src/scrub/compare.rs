@@ -25,7 +25,7 @@ const MAX_DECOMPRESSED: usize = 256 << 20;
 const MAX_TRACKED_KEYS: usize = 200_000;
 
 /// Makes the scan compare a replica.
-pub fn request_comparison(node: &Node, replica: &Partition) {
+pub(crate) fn request_comparison(node: &Node, replica: &Partition) {
     replica.set_differences(None);
     node.comparison_requests.fetch_add(1, Ordering::AcqRel);
 }

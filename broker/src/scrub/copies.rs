@@ -26,7 +26,7 @@ const DOWNLOAD_CHECK_INTERVAL: Duration = Duration::from_millis(10);
 const BUCKET_READ_BYTES: usize = 1 << 20;
 
 /// Returns the parts of the response to another broker's request. Blocks on the disk.
-pub fn serve(node: &Node, request: &Request) -> [Bytes; 2] {
+pub(crate) fn serve(node: &Node, request: &Request) -> [Bytes; 2] {
     let read = || {
         let replica = node.view().hosted.partition(request.topic_id, request.partition)?.clone();
         let (reader, start) = (replica.reader(), request.offsets.start);

@@ -11,7 +11,7 @@ const MAX_SERIES: usize = 100;
 
 /// Metrics of verification and repair.
 #[derive(Default)]
-pub struct ScrubMetrics {
+pub(crate) struct ScrubMetrics {
     pub(super) verified_bytes: Counter,
     pub(super) found: Counter,
     pub(super) repaired: Counter,
@@ -22,7 +22,7 @@ pub struct ScrubMetrics {
 
 impl ScrubMetrics {
     /// Creates the metrics and adds them to `registry`.
-    pub fn register(registry: &mut Registry) -> ScrubMetrics {
+    pub(crate) fn register(registry: &mut Registry) -> ScrubMetrics {
         let metrics = ScrubMetrics::default();
         for (name, help, counter) in [
             ("scrub_verified_bytes", "Bytes read to verify segments", &metrics.verified_bytes),
@@ -44,7 +44,7 @@ impl ScrubMetrics {
     }
 
     /// Updates the gauges for a scrape.
-    pub fn refresh(&self, hosted: &Hosted) {
+    pub(crate) fn refresh(&self, hosted: &Hosted) {
         let segments = hosted.replicas().flat_map(|replica| replica.reader().segment_statuses());
         let oldest_ms = segments.filter_map(|segment| segment.unverified_since_ms).min();
         self.oldest_unverified

@@ -40,7 +40,7 @@ pub(super) fn describe(replica: &Partition, damage: &Damage) -> String {
 }
 
 /// Returns one condition for each state of the damage on this broker, most severe first.
-pub fn conditions(node: &Node) -> Vec<BrokerCondition> {
+pub(crate) fn conditions(node: &Node) -> Vec<BrokerCondition> {
     let condition = |Problem { reason, message }| BrokerCondition {
         broker: node.id,
         kind: RECORDS_INTACT.to_owned(),
@@ -69,7 +69,7 @@ pub(super) fn problems(node: &Node) -> Vec<Problem> {
 }
 
 /// Returns a replica's verification progress and damage.
-pub fn replica_status(replica: &Partition) -> ReplicaIntegrity {
+pub(crate) fn replica_status(replica: &Partition) -> ReplicaIntegrity {
     let mut status = ReplicaIntegrity::default();
     (status.broker, status.partition) = (replica.member().broker, replica.index);
     let differences = replica.differences();

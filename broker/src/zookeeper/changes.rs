@@ -56,7 +56,7 @@ impl Caller<'_> {
 ///
 /// # Errors
 /// The closest ZooKeeper error code. The details are logged, because the protocol cannot carry them.
-pub async fn apply_change(node: &Node, change: &ClusterChange, from: SocketAddr) -> Result<(), Code> {
+pub(crate) async fn apply_change(node: &Node, change: &ClusterChange, from: SocketAddr) -> Result<(), Code> {
     let by = Caller { node, from };
     let done = match change {
         ClusterChange::CreateTopic(name, assignment, config) => {

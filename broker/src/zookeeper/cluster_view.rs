@@ -10,7 +10,7 @@ use milena_zookeeper as zookeeper;
 use zookeeper::{Client, Cluster, Config, Endpoint, Partition};
 
 /// A metadata image and the brokers' advertised addresses.
-pub struct ClusterView {
+pub(crate) struct ClusterView {
     /// The metadata image.
     pub image: Arc<ClusterImage>,
     /// How broker addresses are advertised.
@@ -106,7 +106,7 @@ fn config(settings: &Settings) -> Config {
 
 /// Converts a config from a ZooKeeper client to the cluster's config type, with each value in its canonical
 /// spelling.
-pub fn to_settings(config: &Config) -> Settings {
+pub(crate) fn to_settings(config: &Config) -> Settings {
     config.iter().map(|(name, value)| (name.clone(), configs::canonical(name, value).into())).collect()
 }
 

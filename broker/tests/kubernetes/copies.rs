@@ -20,7 +20,7 @@ fn copy_spec() -> Value {
 }
 
 impl Scene {
-    pub async fn copy_deletes_its_data_only_with_its_cluster(&self) {
+    pub(crate) async fn copy_deletes_its_data_only_with_its_cluster(&self) {
         let [origin, own] = ["origin", "own"].map(|name| self.data_dir.path().join(name));
         let [origin_url, own_url] = [&origin, &own].map(|folder| format!("file://{}", folder.display()));
         let mut production = Process::start(&["--object-storage", &origin_url]);
@@ -50,7 +50,7 @@ impl Scene {
         assert!(origin.join("cluster.json").exists() && origin.join("catalog").exists());
     }
 
-    pub async fn restored_backup_takes_the_prefix_only_on_request(&self) {
+    pub(crate) async fn restored_backup_takes_the_prefix_only_on_request(&self) {
         let folder = self.data_dir.path().join("bucket");
         let owners = || {
             let claim = std::fs::read(folder.join("cluster.json")).unwrap_or_default();
@@ -99,7 +99,7 @@ impl Scene {
 
     /// Simulates a second Kubernetes cluster that is restored from an etcd backup. Its resources have the
     /// same UIDs as the original's, but its volumes and Leases are out of date.
-    pub async fn a_restored_etcd_is_fenced_until_it_takes_over(&self) {
+    pub(crate) async fn a_restored_etcd_is_fenced_until_it_takes_over(&self) {
         const TOKENS: &str = "milena.dev/owner-tokens";
         let folder = self.data_dir.path().join("bucket");
         let owner = || {
@@ -149,7 +149,7 @@ impl Scene {
     /// Restores a cluster from an etcd backup that is only seconds old. The backup therefore contains the
     /// token with which the original cluster still proves that it owns the bucket prefix. The restored broker
     /// starts either as after a crash or with an empty volume.
-    pub async fn a_recent_backup_waits_for_the_original(&self) {
+    pub(crate) async fn a_recent_backup_waits_for_the_original(&self) {
         let file = self.data_dir.path().join("bucket/owner.json");
         let url = format!("file://{}", file.parent().unwrap().display());
         let read = || serde_json::from_slice::<Value>(&std::fs::read(&file).unwrap()).unwrap();
@@ -181,7 +181,7 @@ impl Scene {
         assert_ne!(read()["token"], backed_up["token"]);
     }
 
-    pub async fn a_copy_that_was_orphaned_gives_its_topics_to_its_successor(&self) {
+    pub(crate) async fn a_copy_that_was_orphaned_gives_its_topics_to_its_successor(&self) {
         let first = self.replace_cluster(copy_spec()).await;
         let broker = self.start_broker().await;
         let watch = broker.watch_copy("demo").await;

@@ -51,7 +51,7 @@ impl Scene {
 
     /// Runs the CLI with an exec credential plugin, against a KafkaCluster that does not exist. If the plugin
     /// works, the CLI reports the missing cluster. If the plugin fails, the CLI reports why.
-    pub fn milena_logs_in_through_a_plugin(&self) {
+    pub(crate) fn milena_logs_in_through_a_plugin(&self) {
         let mut config: Value = serde_json::from_str(&self.plane.kubeconfig()).unwrap();
         let token = config["users"][0]["user"]["token"].as_str().unwrap().to_owned();
         let mut milena = |command: &str| {
@@ -78,7 +78,7 @@ impl Scene {
     }
 
     /// Simulates a CLI command that is still running when the API server stops accepting its token.
-    pub async fn refused_credentials_of_a_plugin_are_replaced(&self) {
+    pub(crate) async fn refused_credentials_of_a_plugin_are_replaced(&self) {
         let accounts = self.api::<ServiceAccount>();
         let metadata = ObjectMeta { name: Some("brief".to_owned()), ..ObjectMeta::default() };
         accounts

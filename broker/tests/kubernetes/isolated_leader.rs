@@ -36,7 +36,7 @@ const LONG_TIMEOUT_MS: i32 = 3_600_000;
 impl Scene {
     /// A leader that has lost its API server connection redirects clients to the new leader. That includes
     /// clients whose Produce and Fetch requests are already pending.
-    pub async fn isolated_leader_learns_the_new_leader(&self) {
+    pub(crate) async fn isolated_leader_learns_the_new_leader(&self) {
         if skip_without_loopback_range() {
             return;
         }
@@ -105,7 +105,7 @@ impl Scene {
     }
 
     /// Starts a broker with its own IP address, as in a pod.
-    pub fn start_one(&self, id: i32, kubeconfig: &str) -> Process {
+    pub(crate) fn start_one(&self, id: i32, kubeconfig: &str) -> Process {
         let file = self.data_dir.path().join(format!("kubeconfig-{id}"));
         std::fs::write(&file, kubeconfig).unwrap();
         let [.., high, low] = std::process::id().to_be_bytes();
@@ -158,7 +158,7 @@ async fn carry(mut near: TcpStream, server: SocketAddr, mut is_cut: watch::Recei
 
 /// Produces a record with `acks=all`. Returns the error code and the current leader and epoch from the
 /// response.
-pub fn produce(client: &mut Client, topic: Uuid) -> (i16, i32, i32) {
+pub(crate) fn produce(client: &mut Client, topic: Uuid) -> (i16, i32, i32) {
     let data = PartitionProduceData::default().with_records(Some(batch(10)));
     let topic = TopicProduceData::default().with_topic_id(topic).with_partition_data(vec![data]);
     let request =

@@ -29,7 +29,7 @@ const BROKERS: [i32; 3] = [6, 7, 8];
 impl Scene {
     /// A key in a forged Lease is rejected, because brokers trust only the keys in the KafkaPartitions object
     /// `demo-members`, which only they and the operator can write.
-    pub async fn forged_lease_is_rejected(&self) {
+    pub(crate) async fn forged_lease_is_rejected(&self) {
         let operator = KeyPair::generate().unwrap();
         self.members_are_known(&operator).await;
         let [leader, follower, stranger] = BROKERS;

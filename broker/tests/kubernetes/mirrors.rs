@@ -29,7 +29,7 @@ fn phase(image: &ClusterImage) -> Option<Phase> {
 }
 
 impl Scene {
-    pub async fn mirrors_are_planned_and_remembered(&mut self) {
+    pub(crate) async fn mirrors_are_planned_and_remembered(&mut self) {
         let broker = self.start_broker().await;
         self.clients_list_and_cut_over_mirrors(&broker).await;
         self.plan(Phase::Returning).await;

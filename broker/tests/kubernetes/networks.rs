@@ -19,7 +19,7 @@ impl Scene {
     /// Every port accepts IPv4 and IPv6. Connections through Istio's sidecar all come from one loopback
     /// address. The broker must not mistake them for a port-forward, nor apply `max.connections.per.ip` to
     /// them as if they came from one client.
-    pub async fn clients_connect_over_ipv4_ipv6_and_sidecars(&self) {
+    pub(crate) async fn clients_connect_over_ipv4_ipv6_and_sidecars(&self) {
         let kubeconfig = self.data_dir.path().join("kubeconfig-networks");
         std::fs::write(&kubeconfig, self.plane.kubeconfig()).unwrap();
         let first = free_ports(4);

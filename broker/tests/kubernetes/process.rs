@@ -26,7 +26,7 @@ use crate::scene::{Scene, wait_for};
 impl Scene {
     /// Checks the life cycle of a broker process. It registers, leads a partition, still leads after it is
     /// killed and restarted while the API server is down, and releases its Lease on shutdown.
-    pub async fn a_process_serves(&mut self) {
+    pub(crate) async fn a_process_serves(&mut self) {
         let internal_port = free_ports(1);
         let mut process = self.start_process(internal_port);
         let lease = self.registered_in("demo-1", 1).await;
@@ -62,12 +62,12 @@ impl Scene {
     }
 
     /// Starts broker 1 as the operator does.
-    pub fn start_process(&self, internal_port: u16) -> Process {
+    pub(crate) fn start_process(&self, internal_port: u16) -> Process {
         self.start_process_with(internal_port, &[])
     }
 
     /// Starts broker 1 with additional environment variables.
-    pub fn start_process_with(&self, internal_port: u16, more: &[(&str, &str)]) -> Process {
+    pub(crate) fn start_process_with(&self, internal_port: u16, more: &[(&str, &str)]) -> Process {
         let kubeconfig = self.data_dir.path().join("kubeconfig");
         std::fs::write(&kubeconfig, self.plane.kubeconfig()).unwrap();
         let settings = self.data_dir.path().join("broker.properties");
@@ -122,14 +122,14 @@ impl Scene {
     }
 
     /// Returns the topics that are in the broker's log directories but not served.
-    pub async fn disk_topics(&self, port: u16) -> Result<disk_topics::Response, String> {
+    pub(crate) async fn disk_topics(&self, port: u16) -> Result<disk_topics::Response, String> {
         let frame = self.call_as_operator(port, &disk_topics::Request::default().encode()).await?;
         Ok(disk_topics::Response::decode(&frame).unwrap())
     }
 
     /// Sends a request to broker 1 as the operator, and returns the response. First puts a new operator key
     /// into the broker's Lease, so that the broker accepts the connection.
-    pub async fn call_as_operator(&self, port: u16, question: &[u8]) -> Result<Vec<u8>, String> {
+    pub(crate) async fn call_as_operator(&self, port: u16, question: &[u8]) -> Result<Vec<u8>, String> {
         let lease = self.api::<Lease>().get_opt("demo-1").await.unwrap().ok_or("no Lease")?;
         let (key, epoch) = (KeyPair::generate().unwrap(), lease.spec.unwrap().lease_transitions.unwrap());
         let note = json!({ names::OPERATOR_KEY: operator_annotation(key.public(), epoch) });

@@ -23,10 +23,10 @@ use tempfile::TempDir;
 use tokio::time::{Instant, sleep, timeout};
 use uuid::Uuid;
 
-pub const GENERATION: Generation = Generation { disk: 0x9f2c_41d7, unclean_starts: 0 };
+pub(crate) const GENERATION: Generation = Generation { disk: 0x9f2c_41d7, unclean_starts: 0 };
 
 /// The cluster `demo`, its API server, and the data directory of broker 0.
-pub struct Scene {
+pub(crate) struct Scene {
     pub plane: ControlPlane,
     pub data_dir: TempDir,
     /// Two log directories inside the data directory.
@@ -35,7 +35,7 @@ pub struct Scene {
 
 impl Scene {
     /// Starts an API server and creates the KafkaCluster.
-    pub async fn new(assets: &Path) -> Scene {
+    pub(crate) async fn new(assets: &Path) -> Scene {
         let plane = ControlPlane::start(assets).await;
         plane.install().await;
         let data_dir = TempDir::new().unwrap();
@@ -47,7 +47,7 @@ impl Scene {
     }
 
     /// Creates the KafkaCluster as a user would.
-    pub async fn make_cluster(&self) {
+    pub(crate) async fn make_cluster(&self) {
         let cluster = json!({
             "apiVersion": "milena.dev/v1alpha1",
             "kind": "KafkaCluster",
@@ -59,7 +59,7 @@ impl Scene {
     }
 
     /// Returns the API for a kind in the test namespace.
-    pub fn api<K>(&self) -> Api<K>
+    pub(crate) fn api<K>(&self) -> Api<K>
     where
         K: Resource<Scope = k8s_openapi::NamespaceResourceScope, DynamicType = ()>,
     {
@@ -67,7 +67,7 @@ impl Scene {
     }
 
     /// Starts broker 0's control plane in this process.
-    pub async fn start_broker(&self) -> Kubernetes {
+    pub(crate) async fn start_broker(&self) -> Kubernetes {
         let place = BrokerIdentity {
             cluster: "demo".into(),
             namespace: "default".into(),
@@ -83,12 +83,12 @@ impl Scene {
     }
 
     /// Returns the Lease of broker 0.
-    pub async fn lease(&self) -> Lease {
+    pub(crate) async fn lease(&self) -> Lease {
         self.api::<Lease>().get("demo-0").await.unwrap()
     }
 
     /// Waits until broker 0's Lease has the given broker epoch.
-    pub async fn is_registered(&self, epoch: i32) -> Lease {
+    pub(crate) async fn is_registered(&self, epoch: i32) -> Lease {
         let lease = self.registered_in("demo-0", epoch).await;
         assert_eq!(lease.labels()[names::CLUSTER], "demo");
         assert_eq!(lease.labels()[names::BROKER], "0");
@@ -108,7 +108,7 @@ impl Scene {
     }
 
     /// Waits until a pod's Lease has the given broker epoch, and returns it.
-    pub async fn registered_in(&self, pod: &str, epoch: i32) -> Lease {
+    pub(crate) async fn registered_in(&self, pod: &str, epoch: i32) -> Lease {
         wait_for("the broker registers", async || {
             let lease = self.api::<Lease>().get_opt(pod).await.unwrap().ok_or(None)?;
             let found = lease.spec.as_ref().unwrap().lease_transitions;
@@ -118,12 +118,12 @@ impl Scene {
     }
 
     /// Makes broker 0 the leader of every partition of a topic, as the operator would.
-    pub async fn lead(&self, id: Uuid, partitions: i32, epoch: i32) {
+    pub(crate) async fn lead(&self, id: Uuid, partitions: i32, epoch: i32) {
         self.lead_by(0, &GENERATION.to_string(), id, partitions, epoch).await;
     }
 
     /// Makes `leader` the leader of every partition of a topic.
-    pub async fn lead_by(&self, leader: i32, generation: &str, id: Uuid, partitions: i32, epoch: i32) {
+    pub(crate) async fn lead_by(&self, leader: i32, generation: &str, id: Uuid, partitions: i32, epoch: i32) {
         let state = format!(
             "replicas={leader} leader={leader} leaderEpoch={epoch} partitionEpoch={epoch} \
              isr={leader}.{generation} elr="
@@ -133,7 +133,7 @@ impl Scene {
     }
 
     /// Replaces the state of all partitions.
-    pub async fn write_states(&self, states: BTreeMap<String, String>) {
+    pub(crate) async fn write_states(&self, states: BTreeMap<String, String>) {
         let spec = KafkaPartitionsSpec { cluster: "demo".into(), partitions: states, ..Default::default() };
         let object = KafkaPartitions::new("demo-0", spec);
         let parameters = PatchParams::apply("operator").force();
@@ -141,7 +141,7 @@ impl Scene {
     }
 
     /// Creates a KafkaTopic as a user would.
-    pub async fn make(&self, object: &str, cluster: &str, topic: Option<&str>) {
+    pub(crate) async fn make(&self, object: &str, cluster: &str, topic: Option<&str>) {
         let spec = KafkaTopicSpec {
             cluster: cluster.into(),
             topic_name: topic.map(str::to_owned),
@@ -156,7 +156,7 @@ impl Scene {
 }
 
 /// Polls until `look` succeeds. On timeout, panics with the last error.
-pub async fn wait_for<T, E: Debug>(what: &str, mut look: impl AsyncFnMut() -> Result<T, E>) -> T {
+pub(crate) async fn wait_for<T, E: Debug>(what: &str, mut look: impl AsyncFnMut() -> Result<T, E>) -> T {
     let deadline = Instant::now() + TEST_TIMEOUT;
     loop {
         match look().await {
@@ -167,7 +167,7 @@ pub async fn wait_for<T, E: Debug>(what: &str, mut look: impl AsyncFnMut() -> Re
     }
 }
 
-pub fn topic(name: &str, partitions: i32) -> NewTopic {
+pub(crate) fn topic(name: &str, partitions: i32) -> NewTopic {
     NewTopic {
         name: name.to_owned(),
         partitions,
@@ -180,7 +180,7 @@ pub fn topic(name: &str, partitions: i32) -> NewTopic {
 }
 
 /// Waits until the broker's metadata image satisfies `expected`.
-pub async fn sees(broker: &Kubernetes, expected: impl Fn(&ClusterImage) -> bool) {
+pub(crate) async fn sees(broker: &Kubernetes, expected: impl Fn(&ClusterImage) -> bool) {
     let mut images = broker.image();
     let seen = images.wait_for(|image: &Arc<ClusterImage>| expected(image));
     let done = timeout(TEST_TIMEOUT, seen).await.map(|seen| seen.is_ok());

@@ -25,7 +25,7 @@ fn listener(audience: Option<&str>) -> ServedListener {
 }
 
 /// Requests a token like the one that the kubelet projects into a pod.
-pub async fn token(plane: &ControlPlane, audience: &str) -> String {
+pub(crate) async fn token(plane: &ControlPlane, audience: &str) -> String {
     let accounts: Api<ServiceAccount> = Api::namespaced(plane.client.clone(), "default");
     let spec = TokenRequestSpec { audiences: vec![audience.to_owned()], ..TokenRequestSpec::default() };
     let request = TokenRequest { spec, ..TokenRequest::default() };
@@ -33,7 +33,7 @@ pub async fn token(plane: &ControlPlane, audience: &str) -> String {
     response.status.unwrap().token
 }
 
-pub async fn make_account(plane: &ControlPlane) {
+pub(crate) async fn make_account(plane: &ControlPlane) {
     let accounts: Api<ServiceAccount> = Api::namespaced(plane.client.clone(), "default");
     let account = serde_json::from_value(json!({"metadata": {"name": "orders"}})).unwrap();
     // The API server creates the namespace shortly after it starts.

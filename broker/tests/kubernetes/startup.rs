@@ -24,14 +24,14 @@ use crate::{
 };
 
 /// Broker 1, which writes its log messages to a file. It need not start far enough to serve clients.
-pub struct LoggedBroker {
+pub(crate) struct LoggedBroker {
     child: Child,
     port: u16,
     folder: TempDir,
 }
 
 impl LoggedBroker {
-    pub fn spawn(kubeconfig: &str, data: &Path) -> LoggedBroker {
+    pub(crate) fn spawn(kubeconfig: &str, data: &Path) -> LoggedBroker {
         let (folder, port) = (TempDir::new().unwrap(), free_ports(3));
         fs::write(folder.path().join("kubeconfig"), kubeconfig).unwrap();
         let log = fs::File::create(folder.path().join("log")).unwrap();
@@ -58,15 +58,15 @@ impl LoggedBroker {
         log.lines().filter(|line| line.contains(text)).map(str::to_owned).collect()
     }
 
-    pub async fn wait_for_log(&self, text: &str) {
+    pub(crate) async fn wait_for_log(&self, text: &str) {
         wait_for(text, async || self.lines_with(text).pop().ok_or_else(|| self.lines_with("WARN"))).await;
     }
 
-    pub fn is_serving(&self) -> bool {
+    pub(crate) fn is_serving(&self) -> bool {
         TcpStream::connect(("127.0.0.1", self.port)).is_ok()
     }
 
-    pub async fn wait_until_serving(&self) {
+    pub(crate) async fn wait_until_serving(&self) {
         wait_for("it serves", async || {
             self.is_serving().then_some(()).ok_or_else(|| self.lines_with("WARN"))
         })

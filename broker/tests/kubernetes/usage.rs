@@ -13,7 +13,7 @@ use crate::scene::{Scene, wait_for};
 
 impl Scene {
     /// Produces to one of two partitions and consumes from the other.
-    pub async fn process_reports_its_usage(&self) {
+    pub(crate) async fn process_reports_its_usage(&self) {
         let port = free_ports(1);
         let process = self.start_process(port);
         let lease = self.registered_in("demo-1", 1).await;

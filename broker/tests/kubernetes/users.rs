@@ -53,7 +53,7 @@ fn may_read(image: &ClusterImage) -> bool {
 }
 
 impl Scene {
-    pub async fn users_are_objects(&self, broker: &Kubernetes) {
+    pub(crate) async fn users_are_objects(&self, broker: &Kubernetes) {
         let (users, object) = (self.api::<KafkaUser>(), names::object_name("Alice"));
         let add = AclChanges { add: vec![binding()], remove: Vec::new() };
         broker.alter_acls("Alice", add).await.unwrap();
@@ -110,7 +110,7 @@ impl Scene {
         sees(broker, |image| !may_read(image) && quotas::all(&image.users).is_empty()).await;
     }
 
-    pub async fn rbac_grants_access(&self) {
+    pub(crate) async fn rbac_grants_access(&self) {
         let role = json!({
             "metadata": { "name": "reads-orders" },
             "rules": [{

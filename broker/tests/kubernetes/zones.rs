@@ -17,7 +17,7 @@ use crate::scene::{Scene, wait_for};
 impl Scene {
     /// Places broker 1 and the client in zone `a`, and checks that the broker reports the producer's zone.
     /// The broker must lead `topic` and accept the operator's requests on `port`.
-    pub async fn reports_producer_zones(&self, client: &mut Client, port: u16, topic: Uuid) {
+    pub(crate) async fn reports_producer_zones(&self, client: &mut Client, port: u16, topic: Uuid) {
         let parameters = PatchParams::default();
         let allowed = Patch::Merge(json!({ "spec": { "zones": { "leadNearProducers": true } } }));
         self.api::<KafkaCluster>().patch("demo", &parameters, &allowed).await.unwrap();

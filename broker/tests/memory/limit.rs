@@ -21,9 +21,9 @@ use uuid::Uuid;
 
 use super::{everything, fill, legacy_fetch, read_response};
 
-pub const LIMIT_KIB: u64 = 128 * 1024;
+pub(crate) const LIMIT_KIB: u64 = 128 * 1024;
 
-pub fn start() -> Process {
+pub(crate) fn start() -> Process {
     let patient = format!("milena.request.progress.ms={TEST_TIMEOUT_MS}");
     let settings = ["--config", "log.cleaner.backoff.ms=100", "--config", &patient];
     Process::start_with(&settings, &[("MILENA_MEMORY_LIMIT", "128Mi")])
@@ -77,7 +77,7 @@ fn send(broker: &Process, request: &[u8]) -> Option<(i16, String)> {
 
 /// Returns the broker's peak memory in KiB, excluding the mapped binary, which is large in debug builds and
 /// reclaimable.
-pub fn peak_kib(broker: &Process) -> u64 {
+pub(crate) fn peak_kib(broker: &Process) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{}/status", broker.pid())).unwrap();
     let kib = |name: &str| -> u64 {
         let line = status.lines().find(|line| line.starts_with(name)).unwrap();

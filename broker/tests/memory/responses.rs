@@ -14,7 +14,7 @@ use super::limit::{LIMIT_KIB, peak_kib, start};
 const TOO_LARGE: i16 = ResponseError::MessageTooLarge.code();
 const REPEATS: usize = 30_000;
 
-pub fn text(text: impl Into<String>) -> StrBytes {
+pub(crate) fn text(text: impl Into<String>) -> StrBytes {
     StrBytes::from_string(text.into())
 }
 

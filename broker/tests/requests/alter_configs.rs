@@ -19,8 +19,8 @@ const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
 
 /// Operations of IncrementalAlterConfigs.
-pub const SET: i8 = 0;
-pub const DELETE: i8 = 1;
+pub(crate) const SET: i8 = 0;
+pub(crate) const DELETE: i8 = 1;
 const APPEND: i8 = 2;
 const SUBTRACT: i8 = 3;
 
@@ -29,7 +29,7 @@ fn text(text: &str) -> StrBytes {
 }
 
 /// Sends IncrementalAlterConfigs and returns the error code and message.
-pub fn alter(client: &mut Client, kind: i8, name: &str, edits: &[(&str, i8, &str)]) -> (i16, String) {
+pub(crate) fn alter(client: &mut Client, kind: i8, name: &str, edits: &[(&str, i8, &str)]) -> (i16, String) {
     let configs = edits.iter().map(|(name, operation, value)| {
         let value = (*operation != DELETE).then(|| text(value));
         AlterableConfig::default().with_name(text(name)).with_config_operation(*operation).with_value(value)
@@ -43,11 +43,11 @@ pub fn alter(client: &mut Client, kind: i8, name: &str, edits: &[(&str, i8, &str
     (response.error_code, response.error_message.map(|message| message.to_string()).unwrap_or_default())
 }
 
-pub fn done(client: &mut Client, kind: i8, name: &str, edits: &[(&str, i8, &str)]) {
+pub(crate) fn done(client: &mut Client, kind: i8, name: &str, edits: &[(&str, i8, &str)]) {
     assert_eq!(alter(client, kind, name, edits), (0, String::new()), "{edits:?}");
 }
 
-pub fn replace(client: &mut Client, kind: i8, name: &str, settings: &[(&str, &str)]) {
+pub(crate) fn replace(client: &mut Client, kind: i8, name: &str, settings: &[(&str, &str)]) {
     let configs = settings.iter().map(|(name, value)| {
         alter_configs_request::AlterableConfig::default().with_name(text(name)).with_value(Some(text(value)))
     });
@@ -60,7 +60,7 @@ pub fn replace(client: &mut Client, kind: i8, name: &str, settings: &[(&str, &st
 }
 
 /// Returns each config's value and its synonyms in order of precedence, formatted as `source:name=value`.
-pub fn describe(client: &mut Client, kind: i8, name: &str) -> BTreeMap<String, (String, Vec<String>)> {
+pub(crate) fn describe(client: &mut Client, kind: i8, name: &str) -> BTreeMap<String, (String, Vec<String>)> {
     let requested = DescribeConfigsResource::default()
         .with_resource_type(kind)
         .with_resource_name(text(name))

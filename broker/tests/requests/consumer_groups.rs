@@ -21,7 +21,7 @@ fn group() -> GroupId {
 }
 
 /// Builds the first heartbeat of a member that subscribes to the topic.
-pub fn joining(member: &str) -> ConsumerGroupHeartbeatRequest {
+pub(crate) fn joining(member: &str) -> ConsumerGroupHeartbeatRequest {
     ConsumerGroupHeartbeatRequest::default()
         .with_group_id(group())
         .with_member_id(text(member))
@@ -31,7 +31,10 @@ pub fn joining(member: &str) -> ConsumerGroupHeartbeatRequest {
 }
 
 /// Sends a heartbeat, retrying while the coordinator is loading.
-pub fn beat(client: &mut Client, request: &ConsumerGroupHeartbeatRequest) -> ConsumerGroupHeartbeatResponse {
+pub(crate) fn beat(
+    client: &mut Client,
+    request: &ConsumerGroupHeartbeatRequest,
+) -> ConsumerGroupHeartbeatResponse {
     wait_for("the group has a coordinator", || {
         let key = FindCoordinatorRequest::default().with_key(group().0);
         client.ask(3, &key);
@@ -48,7 +51,11 @@ pub fn beat(client: &mut Client, request: &ConsumerGroupHeartbeatRequest) -> Con
 }
 
 /// Lists groups, retrying until all of the broker's coordinators are loaded.
-pub fn list_groups(client: &mut Client, version: i16, request: &ListGroupsRequest) -> ListGroupsResponse {
+pub(crate) fn list_groups(
+    client: &mut Client,
+    version: i16,
+    request: &ListGroupsRequest,
+) -> ListGroupsResponse {
     wait_for("all coordinators are loaded", || match client.ask(version, request) {
         response if response.error_code == ResponseError::CoordinatorLoadInProgress.code() => Err("loading"),
         response => Ok(response),

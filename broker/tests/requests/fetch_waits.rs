@@ -8,7 +8,7 @@ use milena_test_support::wire::{Process, batch, create, name, produce, until};
 use crate::retention;
 
 /// Builds a request for the first `partitions` partitions of the topic `t`.
-pub fn request(partitions: i32, min_bytes: i32, partition_bytes: i32) -> FetchRequest {
+pub(crate) fn request(partitions: i32, min_bytes: i32, partition_bytes: i32) -> FetchRequest {
     let partition =
         |index| FetchPartition::default().with_partition(index).with_partition_max_bytes(partition_bytes);
     let topic =
@@ -17,7 +17,7 @@ pub fn request(partitions: i32, min_bytes: i32, partition_bytes: i32) -> FetchRe
 }
 
 /// Returns the record bytes of each partition, in tens of kilobytes.
-pub fn sizes(response: &FetchResponse) -> Vec<usize> {
+pub(crate) fn sizes(response: &FetchResponse) -> Vec<usize> {
     let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
     partitions.map(|data| data.records.as_ref().map_or(0, |records| records.len() / 10_000)).collect()
 }

@@ -16,7 +16,7 @@ use uuid::Uuid;
 use crate::fetch_waits::{request, sizes};
 
 /// Sets the default user quotas.
-pub fn limit(client: &mut Client, quotas: &[(&str, f64)]) {
+pub(crate) fn limit(client: &mut Client, quotas: &[(&str, f64)]) {
     let text = |text: &str| StrBytes::from_string(text.to_owned());
     let op = |(key, value): &(&str, f64)| OpData::default().with_key(text(key)).with_value(*value);
     let entity = EntityData::default().with_entity_type(text("user")).with_entity_name(None);

@@ -18,11 +18,11 @@ use uuid::Uuid;
 
 const HOUR: i64 = 3_600_000;
 
-pub fn now_ms() -> i64 {
+pub(crate) fn now_ms() -> i64 {
     i64::try_from(SystemTime::UNIX_EPOCH.elapsed().unwrap().as_millis()).unwrap()
 }
 
-pub fn create(client: &mut Client, topic: &str, config: &[(&str, &str)]) -> Uuid {
+pub(crate) fn create(client: &mut Client, topic: &str, config: &[(&str, &str)]) -> Uuid {
     let text = |text: &str| StrBytes::from_string(text.to_owned());
     let configs = config
         .iter()
@@ -40,14 +40,14 @@ pub fn create(client: &mut Client, topic: &str, config: &[(&str, &str)]) -> Uuid
 }
 
 /// Builds a single-record batch with the given timestamp and size.
-pub fn record(time_ms: i64, bytes: usize) -> Bytes {
+pub(crate) fn record(time_ms: i64, bytes: usize) -> Bytes {
     let mut builder = BatchBuilder::new(0);
     builder.append(time_ms, Some(b"k"), Some(&vec![b'x'; bytes]), &[]).unwrap();
     builder.build().unwrap()
 }
 
 /// Returns a topic's log start and end offsets.
-pub fn span(client: &mut Client, topic: &str) -> (i64, i64) {
+pub(crate) fn span(client: &mut Client, topic: &str) -> (i64, i64) {
     let mut offset = |time| {
         let requested = ListOffsetsPartition::default().with_timestamp(time);
         let topic = ListOffsetsTopic::default().with_name(name(topic)).with_partitions(vec![requested]);
@@ -57,7 +57,7 @@ pub fn span(client: &mut Client, topic: &str) -> (i64, i64) {
     (offset(-2), offset(-1))
 }
 
-pub fn until_span(client: &mut Client, topic: &str, expected: (i64, i64)) {
+pub(crate) fn until_span(client: &mut Client, topic: &str, expected: (i64, i64)) {
     wait_for(topic, || match span(client, topic) {
         found if found == expected => Ok(()),
         found => Err(found),

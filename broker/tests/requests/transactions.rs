@@ -1,7 +1,7 @@
 //! Transactions are atomic for producers and consumers, including across broker failures.
 
 mod batched_add;
-pub mod client;
+pub(crate) mod client;
 mod delayed_end;
 
 use std::collections::BTreeSet;

@@ -26,14 +26,14 @@ use milena_test_support::{
 use serde_json::{Value, json};
 use socket2::{Domain, Socket, Type};
 
-pub const RANGES: &str =
+pub(crate) const RANGES: &str =
     "ranges: {a: [127.0.1.0/24], b: [127.0.2.0/24], c: ['::ffff:127.0.3.0/120'], d: [127.0.4.0/24]}";
 const SELECTOR: &str = "replica.selector.class=org.apache.kafka.common.replica";
 /// The value of `preferred_read_replica` in a fetch response that does not redirect the consumer.
 const SERVED: i32 = -1;
 
 /// Starts a process whose KafkaCluster has `brokers` brokers and extra `fields`, followed by `objects`.
-pub fn start(brokers: u16, fields: &str, objects: &str, args: &[&str]) -> Process {
+pub(crate) fn start(brokers: u16, fields: &str, objects: &str, args: &[&str]) -> Process {
     let file = tempfile::NamedTempFile::new().unwrap();
     let spec = format!("{{brokers: {brokers}, storage: {{size: 1Gi}}, {fields}}}");
     let cluster = format!(
@@ -44,7 +44,7 @@ pub fn start(brokers: u16, fields: &str, objects: &str, args: &[&str]) -> Proces
 }
 
 /// Connects to a broker from the given zone, numbered from 1.
-pub fn connect(process: &Process, broker: u16, zone: u8) -> Client {
+pub(crate) fn connect(process: &Process, broker: u16, zone: u8) -> Client {
     let socket = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
     socket.bind(&SocketAddr::from(([127, 0, zone, 9], 0)).into()).unwrap();
     socket.connect(&SocketAddr::from((Ipv4Addr::LOCALHOST, process.port + broker)).into()).unwrap();
@@ -70,7 +70,7 @@ fn fetch_partition(client: &mut Client, version: i16, rack: &'static str) -> Par
 }
 
 /// Reports the client's software name to the broker.
-pub fn running(software: &'static str, mut client: Client) -> Client {
+pub(crate) fn running(software: &'static str, mut client: Client) -> Client {
     let request = ApiVersionsRequest::default().with_client_software_name(software.into());
     assert_eq!(client.ask(3, &request.with_client_software_version("1".into())).error_code, 0);
     client

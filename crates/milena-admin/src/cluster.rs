@@ -228,7 +228,7 @@ impl Cluster {
         }
         self.metadata(&Topics::None).await?;
         let endpoint = self.with_brokers(|known| known.brokers.get(&broker).cloned());
-        endpoint.ok_or_else(|| Error::Missing(Resource::LiveBroker(broker)))
+        endpoint.ok_or(Error::Missing(Resource::LiveBroker(broker)))
     }
 
     /// Returns a connection to any broker. Tries the most recently used broker, then the bootstrap servers,
@@ -297,7 +297,7 @@ impl Backoff<'_> {
     ///
     /// # Errors
     /// Returns `error` once [`Config::patience`] has elapsed.
-    pub async fn pause(&mut self, error: Error) -> Result<()> {
+    pub(crate) async fn pause(&mut self, error: Error) -> Result<()> {
         if self.begin.elapsed() >= self.cluster.0.config.patience {
             return Err(error);
         }

@@ -110,7 +110,7 @@ impl fmt::Debug for Config {
 impl Sasl {
     /// Returns the value of `sasl.mechanism`.
     #[must_use]
-    pub fn mechanism(&self) -> &'static str {
+    pub(crate) fn mechanism(&self) -> &'static str {
         match self {
             Sasl::Plain { .. } => "PLAIN",
             Sasl::Scram { sha512: false, .. } => "SCRAM-SHA-256",
@@ -143,7 +143,7 @@ impl Config {
 
     /// Returns true if `schema.registry.url` is set.
     #[must_use]
-    pub fn names_registry(&self) -> bool {
+    pub(crate) fn names_registry(&self) -> bool {
         self.properties.get(registry::REGISTRY_URL).is_some_and(|url| !url.trim().is_empty())
     }
 

@@ -75,7 +75,7 @@ impl Connection {
     ///
     /// # Errors
     /// Fails if the broker is unreachable, does not speak the Kafka protocol, or rejects the credentials.
-    pub async fn open(
+    pub(crate) async fn open(
         config: &Config,
         encryption: Option<&TlsClient>,
         endpoint: &Endpoint,

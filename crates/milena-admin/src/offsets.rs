@@ -41,7 +41,7 @@ impl Cluster {
     ///
     /// # Errors
     /// See [`Cluster::offsets`].
-    pub async fn offsets_at(
+    pub(crate) async fn offsets_at(
         &self,
         topics: &[Topic],
         wanted: Vec<(String, i32, OffsetSpec)>,

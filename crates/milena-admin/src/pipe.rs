@@ -23,7 +23,7 @@ const READ_BUFFER_BYTES: usize = 64 << 10;
 const QUEUED_REQUESTS: usize = 64;
 
 /// The handle for sending requests on a connection.
-pub struct Pipe {
+pub(crate) struct Pipe {
     requests: mpsc::Sender<Request>,
     end: Arc<OnceLock<ConnectionFailure>>,
     task: AbortHandle,
@@ -42,7 +42,7 @@ struct Waiter {
 
 impl Pipe {
     /// Spawns the I/O task for `stream`. Dropping the pipe closes the connection.
-    pub fn new(stream: Box<dyn Stream>) -> Pipe {
+    pub(crate) fn new(stream: Box<dyn Stream>) -> Pipe {
         let (requests, queue) = mpsc::channel(QUEUED_REQUESTS);
         let end = Arc::new(OnceLock::new());
         let task = tokio::spawn(run(stream, queue, Arc::clone(&end))).abort_handle();
@@ -53,7 +53,7 @@ impl Pipe {
     ///
     /// # Errors
     /// Returns the reason if the connection is closed.
-    pub async fn send(
+    pub(crate) async fn send(
         &self,
         correlation_id: i32,
         frame: Bytes,
@@ -67,23 +67,23 @@ impl Pipe {
     ///
     /// # Errors
     /// Returns the reason if the connection is closed.
-    pub async fn send_one_way(&self, frame: Bytes) -> Result<(), ConnectionFailure> {
+    pub(crate) async fn send_one_way(&self, frame: Bytes) -> Result<(), ConnectionFailure> {
         self.requests.send(Request { frame, waiter: None }).await.map_err(|_| self.close_reason())
     }
 
     /// Closes the connection, and fails all pending requests.
-    pub fn close(&self, reason: &str) {
+    pub(crate) fn close(&self, reason: &str) {
         let _ = self.end.set(ConnectionFailure::Other(reason.to_owned()));
         self.task.abort();
     }
 
     /// Returns true if the connection is closed.
-    pub fn is_closed(&self) -> bool {
+    pub(crate) fn is_closed(&self) -> bool {
         self.requests.is_closed() || self.end.get().is_some()
     }
 
     /// Returns the reason why the connection closed.
-    pub fn close_reason(&self) -> ConnectionFailure {
+    pub(crate) fn close_reason(&self) -> ConnectionFailure {
         self.end
             .get()
             .cloned()

@@ -10,11 +10,11 @@ use std::fs;
 use bytes::Bytes;
 
 use crate::config::Sasl;
-pub use issuer::request_token;
+pub(crate) use issuer::request_token;
 #[cfg(feature = "clouds")]
 pub use msk_iam::MskIam;
 use scram::Scram;
-pub use scram::salted;
+pub(crate) use scram::salted;
 
 /// Reads a file that contains an OAuth token.
 pub(crate) fn read_token(path: &str) -> Result<String, String> {
@@ -24,7 +24,7 @@ pub(crate) fn read_token(path: &str) -> Result<String, String> {
 }
 
 /// The state of one SASL exchange.
-pub enum SaslExchange {
+pub(crate) enum SaslExchange {
     /// A mechanism with a single client message: PLAIN or OAUTHBEARER.
     Single {
         /// The SASL message to send, which contains the password or token.
@@ -41,7 +41,7 @@ impl SaslExchange {
     ///
     /// # Errors
     /// Fails if the token cannot be read or requested, or the random number generator fails.
-    pub async fn new(sasl: &Sasl) -> Result<SaslExchange, String> {
+    pub(crate) async fn new(sasl: &Sasl) -> Result<SaslExchange, String> {
         let single = |message: String| SaslExchange::Single { message: message.into(), sent: false };
         let bearer = |token: &str, extensions: &[String]| {
             let extensions: String = extensions.iter().map(|pair| format!("{pair}\u{1}")).collect();
@@ -65,7 +65,7 @@ impl SaslExchange {
     ///
     /// # Errors
     /// Fails if the broker's response is invalid or reports an error.
-    pub fn next(&mut self, response: &[u8]) -> Result<Option<Bytes>, String> {
+    pub(crate) fn next(&mut self, response: &[u8]) -> Result<Option<Bytes>, String> {
         match self {
             SaslExchange::Single { message, sent: sent @ false } => {
                 *sent = true;

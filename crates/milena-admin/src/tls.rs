@@ -12,11 +12,11 @@ use crate::{ConnectionFailure, Endpoint, Error, Result, Stream, config::Tls};
 
 /// Wraps client connections in TLS.
 #[derive(Clone)]
-pub struct TlsClient(TlsConnector);
+pub(crate) struct TlsClient(TlsConnector);
 
 impl TlsClient {
     /// Parses the certificates and keys in `tls`.
-    pub fn new(tls: &Tls) -> Result<TlsClient> {
+    pub(crate) fn new(tls: &Tls) -> Result<TlsClient> {
         let setting = |error: &dyn std::fmt::Display| Error::Setting(format!("TLS: {error}"));
         let builder = ClientConfig::builder_with_provider(Arc::new(crypto_provider()))
             .with_safe_default_protocol_versions()
@@ -42,7 +42,7 @@ impl TlsClient {
     }
 
     /// Performs the TLS handshake on `stream`.
-    pub async fn encrypt(
+    pub(crate) async fn encrypt(
         &self,
         stream: Box<dyn Stream>,
         endpoint: &Endpoint,

@@ -54,7 +54,7 @@ impl Partition {
     }
 
     /// Returns true if the ISR still contains an offline replica, which `acks=all` writes wait for.
-    pub fn has_offline_isr_member(&self) -> bool {
+    pub(crate) fn has_offline_isr_member(&self) -> bool {
         self.offline.iter().any(|id| self.isr.contains(id))
     }
 }

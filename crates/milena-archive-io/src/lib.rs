@@ -185,7 +185,7 @@ impl Storage {
     }
 
     /// Returns whether a restore is in progress, so that clients must wait.
-    pub fn is_restoring(&self) -> bool {
+    pub(crate) fn is_restoring(&self) -> bool {
         self.claimed.borrow().as_ref().is_some_and(|claimed| claimed.claim.is_restoring())
     }
 

@@ -19,8 +19,9 @@ use milena_node::memory;
 use milena_replicas::Partition;
 use tokio::{join, sync::watch};
 
+pub use metrics::Status;
+pub(crate) use metrics::metrics_text;
 pub(super) use metrics::problems;
-pub use metrics::{Status, metrics_text, status};
 pub(super) use prefix::check_prefix;
 pub(super) use state::DISCARD_STEPS;
 pub use state::remote_failure;
@@ -95,7 +96,7 @@ fn find_origin(storage: &Storage, replica: &Partition) -> bool {
 
 /// Spawns the tiered storage task, which runs until `stop`. The task tells the control plane which partitions
 /// have records in object storage. If the broker has a bucket, the task also tiers the broker's partitions.
-pub fn start(broker: Arc<Archiver>, mut stop: watch::Receiver<bool>) {
+pub(crate) fn start(broker: Arc<Archiver>, mut stop: watch::Receiver<bool>) {
     tokio::spawn(async move {
         let node = &broker.node;
         let keep = async {

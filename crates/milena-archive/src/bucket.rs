@@ -195,7 +195,7 @@ impl Bucket {
 
     /// Returns why this cluster must not use the bucket prefix, or `None` if no ownership check has found a
     /// reason.
-    pub fn fenced(&self) -> Option<Fenced> {
+    pub(crate) fn fenced(&self) -> Option<Fenced> {
         self.ownership.as_ref()?.fenced()
     }
 
@@ -210,7 +210,7 @@ impl Bucket {
     ///
     /// # Errors
     /// See [`Ownership::verify`].
-    pub async fn verify_owner(&self) -> Result<(), BucketError> {
+    pub(crate) async fn verify_owner(&self) -> Result<(), BucketError> {
         let Some(ownership) = &self.ownership else { return Ok(()) };
         ownership.verify().await
     }
@@ -290,7 +290,7 @@ impl Bucket {
     ///
     /// # Errors
     /// See [`BucketError`].
-    pub async fn get_range(&self, name: &str, range: Range<u64>) -> Result<Bytes, BucketError> {
+    pub(crate) async fn get_range(&self, name: &str, range: Range<u64>) -> Result<Bytes, BucketError> {
         if range.is_empty() {
             return Ok(Bytes::new());
         }
@@ -325,7 +325,7 @@ impl Bucket {
     }
 
     /// Starts a streaming upload. The object becomes visible when the upload is finished.
-    pub fn upload(&self, name: &str) -> Upload {
+    pub(crate) fn upload(&self, name: &str) -> Upload {
         Upload::new(self.clone(), name)
     }
 
@@ -374,7 +374,7 @@ impl Bucket {
     ///
     /// # Errors
     /// See [`BucketError`].
-    pub async fn delete(&self, name: &str) -> Result<(), BucketError> {
+    pub(crate) async fn delete(&self, name: &str) -> Result<(), BucketError> {
         self.pass_gate().await?;
         self.verify_owner().await?;
         self.delete_unchecked(name).await

@@ -17,7 +17,7 @@ use uuid::Uuid;
 /// The folder of all topics.
 pub const TOPICS: &str = "topics";
 /// The folder of the short-lived objects that carry records between zones.
-pub const TRANSPORT: &str = "transport";
+pub(crate) const TRANSPORT: &str = "transport";
 
 /// Returns the folder of one topic.
 pub fn topic_folder(topic_id: Uuid) -> String {
@@ -45,18 +45,18 @@ impl PartitionFolder {
     }
 
     /// Returns the object name of the partition's segment `id`.
-    pub fn segment(&self, id: ObjectId) -> String {
+    pub(crate) fn segment(&self, id: ObjectId) -> String {
         format!("{self}/{id}")
     }
 
     /// Returns the segment that an object name refers to, if it belongs to this partition.
-    pub fn segment_of(&self, name: &str) -> Option<ObjectId> {
+    pub(crate) fn segment_of(&self, name: &str) -> Option<ObjectId> {
         self.object_of(name).filter(|id| !id.is_tail)
     }
 
     /// Returns the ID of the object with this name, if it belongs to this partition. The object is either a
     /// tiered segment or a tail, which holds not yet tiered records that were uploaded for a restore point.
-    pub fn object_of(&self, name: &str) -> Option<ObjectId> {
+    pub(crate) fn object_of(&self, name: &str) -> Option<ObjectId> {
         let id = name.rsplit('/').next()?.parse().ok()?;
         (self.segment(id) == name).then_some(id)
     }

@@ -20,7 +20,7 @@ use crate::{
 const FORMAT: u32 = 1;
 /// The leader epoch of all records that were restored or copied from another cluster, whose own epochs are
 /// meaningless here.
-pub const BORROWED_EPOCH: i32 = 0;
+pub(crate) const BORROWED_EPOCH: i32 = 0;
 
 /// The index of one partition's segments in the bucket.
 ///
@@ -143,7 +143,7 @@ pub struct OriginLocation {
 impl Segment {
     /// Returns the time from which `retention.ms` counts: the segment's largest record timestamp, or its
     /// upload time if its records have no timestamps.
-    pub fn retained_from_ms(&self) -> i64 {
+    pub(crate) fn retained_from_ms(&self) -> i64 {
         if self.newest_ms < 0 { self.copied_ms } else { self.newest_ms }
     }
 }
@@ -288,7 +288,7 @@ impl Manifest {
     }
 
     /// Returns the segments that end above `offset`.
-    pub fn segments_from(&self, offset: i64) -> &[Segment] {
+    pub(crate) fn segments_from(&self, offset: i64) -> &[Segment] {
         let first = self.segments.partition_point(|segment| segment.end <= offset);
         self.segments.get(first..).unwrap_or_default()
     }
@@ -351,13 +351,13 @@ impl Manifest {
     }
 
     /// Removes all records, so that the manifest describes a partition that starts at `start`.
-    pub fn clear(&mut self, start: i64, delete_at_ms: i64) {
+    pub(crate) fn clear(&mut self, start: i64, delete_at_ms: i64) {
         self.cut(0, delete_at_ms);
         self.start = start;
     }
 
     /// Inserts `cleaned`, the output of compaction, in place of the segments that its offset range covers.
-    pub fn replace(&mut self, cleaned: Segment, delete_at_ms: i64) {
+    pub(crate) fn replace(&mut self, cleaned: Segment, delete_at_ms: i64) {
         self.retire_where(|old| old.start >= cleaned.start && old.end <= cleaned.end, delete_at_ms);
         let at = self.segments.partition_point(|segment| segment.start < cleaned.start);
         self.segments.insert(at, cleaned);

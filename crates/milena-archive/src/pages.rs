@@ -51,12 +51,12 @@ pub(crate) struct PageId {
 }
 
 impl PageId {
-    pub fn name(self, folder: PartitionFolder) -> String {
+    pub(crate) fn name(self, folder: PartitionFolder) -> String {
         format!("{folder}/{self}")
     }
 
     /// Returns the page that an object name refers to, if it belongs to `folder`.
-    pub fn from_name(folder: PartitionFolder, name: &str) -> Option<PageId> {
+    pub(crate) fn from_name(folder: PartitionFolder, name: &str) -> Option<PageId> {
         PageId::parse(name.rsplit('/').next()?).filter(|id| id.name(folder) == name)
     }
 
@@ -109,7 +109,7 @@ pub(crate) struct Page {
 
 impl Page {
     /// Parses a page, and checks that it is the one that `reference` describes.
-    pub fn decode(bytes: &[u8], reference: &PageRef) -> Result<Page, String> {
+    pub(crate) fn decode(bytes: &[u8], reference: &PageRef) -> Result<Page, String> {
         if crc32c(bytes) != reference.crc {
             return Err("its checksum is wrong".to_owned());
         }
@@ -126,13 +126,13 @@ impl Page {
         if is_valid { Ok((page, summary)) } else { Err("it has an invalid entry".to_owned()) }
     }
 
-    pub fn entries(&self) -> impl Iterator<Item = (Segment, Lifetime)> {
+    pub(crate) fn entries(&self) -> impl Iterator<Item = (Segment, Lifetime)> {
         let lifetimes = self.lifetimes.iter().copied().chain(std::iter::repeat((0, None)));
         self.segments.iter().copied().zip(lifetimes)
     }
 
     /// Returns the approximate size in memory, in bytes.
-    pub fn memory(&self) -> usize {
+    pub(crate) fn memory(&self) -> usize {
         size_of_val(&*self.segments) + size_of_val(&*self.lifetimes) + size_of_val(&*self.pages)
     }
 
@@ -164,19 +164,19 @@ pub(crate) struct PageRef {
 }
 
 impl PageRef {
-    pub fn overlaps(&self, offsets: &Range<i64>) -> bool {
+    pub(crate) fn overlaps(&self, offsets: &Range<i64>) -> bool {
         self.summary.start.max(offsets.start) < self.summary.end.min(offsets.end)
     }
 
     /// Returns whether this page or one below it may list any of the sorted `objects`.
-    pub fn may_list(&self, objects: &[ObjectId]) -> bool {
+    pub(crate) fn may_list(&self, objects: &[ObjectId]) -> bool {
         let (first, last) = self.summary.objects;
         let next = objects.get(objects.partition_point(|id| id.first_offset < first));
         next.is_some_and(|id| id.first_offset <= last)
     }
 
     /// Describes the page's records as if they were one segment. No object has that segment's name.
-    pub fn as_segment(&self) -> Segment {
+    pub(crate) fn as_segment(&self) -> Segment {
         let PageSummary { start, end, bytes, newest_ms, copied_ms, .. } = self.summary;
         let id = ObjectId {
             first_offset: start,
@@ -318,12 +318,12 @@ pub(crate) enum Step {
 }
 
 impl Step {
-    pub fn toward(offset: i64, segments: &[Segment], pages: &[PageRef]) -> Step {
+    pub(crate) fn toward(offset: i64, segments: &[Segment], pages: &[PageRef]) -> Step {
         let segment = segments.get(segments.partition_point(|segment| segment.end <= offset));
         Step::first_of(segment, pages.get(pages.partition_point(|page| page.summary.end <= offset)))
     }
 
-    pub fn first_of(segment: Option<&Segment>, page: Option<&PageRef>) -> Step {
+    pub(crate) fn first_of(segment: Option<&Segment>, page: Option<&PageRef>) -> Step {
         match page.filter(|page| segment.is_none_or(|segment| page.summary.start < segment.start)) {
             Some(page) => Step::Descend(page.clone()),
             None => Step::Done(segment.copied()),

@@ -97,7 +97,7 @@ impl<'a> Jwt<'a> {
 
     /// Returns the unverified `iss` claim.
     #[must_use]
-    pub fn issuer(&self) -> Option<&str> {
+    pub(crate) fn issuer(&self) -> Option<&str> {
         self.claims.get("iss")?.as_str()
     }
 }

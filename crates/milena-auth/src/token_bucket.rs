@@ -36,7 +36,8 @@ impl TokenBucket {
     }
 
     /// Returns the throttle time remaining at `now`.
-    pub fn wait_at(&mut self, now: Duration) -> Duration {
+    #[cfg(test)]
+    pub(crate) fn wait_at(&mut self, now: Duration) -> Duration {
         self.refill(now);
         self.wait()
     }

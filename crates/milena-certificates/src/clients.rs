@@ -45,7 +45,7 @@ impl ClientVerifier {
     ///
     /// # Errors
     /// Fails if webpki rejects the CAs.
-    pub fn for_listener(
+    pub(crate) fn for_listener(
         trusted: Vec<CertificateDer<'static>>,
         is_mandatory: bool,
     ) -> Result<Self, VerifierBuilderError> {

@@ -14,7 +14,7 @@ use rustls::{CertificateError, RootCertStore};
 use time::OffsetDateTime;
 
 use crate::validation::read_all;
-use crate::{Authority, Issued, Unusable, check_client, validate_server_certificate};
+use crate::{Authority, Issued, Unusable, trust::check_client, validate_server_certificate};
 
 /// A day in 2026.
 const NOW: i64 = 1_798_000_000;

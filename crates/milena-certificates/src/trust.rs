@@ -49,7 +49,7 @@ pub fn certified_key(
 /// Returns whether a trusted certificate may act as a CA. X.509 v1 has no CA flag, so every v1 certificate
 /// counts as a CA.
 #[must_use]
-pub fn is_authority(certificate: &[u8]) -> bool {
+pub(crate) fn is_authority(certificate: &[u8]) -> bool {
     X509Certificate::from_der(certificate)
         .is_ok_and(|(_, certificate)| certificate.is_ca() || certificate.version() == X509Version::V1)
 }
@@ -66,7 +66,7 @@ pub(crate) fn has_signed(signer: &[u8], signed: &[u8]) -> bool {
 ///
 /// # Errors
 /// Returns the reason the certificate is rejected.
-pub fn check_client(
+pub(crate) fn check_client(
     presented: &CertificateDer<'_>,
     trusted: &[CertificateDer<'_>],
     now: i64,
@@ -131,7 +131,7 @@ pub(crate) fn verify_fallback(
 /// a v1 certificate it reports only a parse error, and for a different CA with the same name it reports a bad
 /// signature.
 #[must_use]
-pub fn clearer_error(webpki: Option<Error>, own: CertificateError) -> Error {
+pub(crate) fn clearer_error(webpki: Option<Error>, own: CertificateError) -> Error {
     match webpki {
         None
         | Some(Error::InvalidCertificate(CertificateError::Other(_) | CertificateError::BadSignature)) => {
@@ -168,7 +168,7 @@ pub(crate) use signature_checks;
 ///
 /// # Errors
 /// Fails if the signature is invalid.
-pub fn check_signature_12(
+pub(crate) fn check_signature_12(
     message: &[u8],
     certificate: &CertificateDer<'_>,
     signature: &DigitallySignedStruct,
@@ -184,7 +184,7 @@ pub fn check_signature_12(
 ///
 /// # Errors
 /// Fails if the signature is invalid.
-pub fn check_signature_13(
+pub(crate) fn check_signature_13(
     message: &[u8],
     certificate: &CertificateDer<'_>,
     signature: &DigitallySignedStruct,

@@ -85,7 +85,7 @@ impl Request {
     ///
     /// # Errors
     /// Fails if the frame is malformed or has another API key or version.
-    pub fn decode(frame: &[u8]) -> Result<Self, DecodeError> {
+    pub(crate) fn decode(frame: &[u8]) -> Result<Self, DecodeError> {
         frame::decode(KEY, frame)
     }
 }

@@ -58,7 +58,7 @@ pub fn operator_annotation(key: PublicKey, epoch: i32) -> String {
 /// Parses the operator's public key from the annotation on a broker's Lease. Returns `None` if the annotation
 /// is malformed or was not written for broker epoch `epoch`.
 #[must_use]
-pub fn read_operator(annotation: &str, epoch: i32) -> Option<PublicKey> {
+pub(crate) fn read_operator(annotation: &str, epoch: i32) -> Option<PublicKey> {
     field(annotation, "key")?.parse().ok().filter(|_| has_epoch(annotation, epoch))
 }
 

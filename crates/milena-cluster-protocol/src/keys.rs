@@ -39,7 +39,7 @@ impl PublicKey {
     /// Extracts the key from a DER `SubjectPublicKeyInfo`, as presented in TLS. Returns `None` for other key
     /// types.
     #[must_use]
-    pub fn from_spki(der: &[u8]) -> Option<Self> {
+    pub(crate) fn from_spki(der: &[u8]) -> Option<Self> {
         der.strip_prefix(&SPKI_HEAD)?.try_into().ok().map(Self)
     }
 

@@ -80,7 +80,7 @@ impl Request {
     /// # Errors
     /// Fails if the frame is malformed, has another API key or version, or lists more than [`MAX_PARTITIONS`]
     /// partitions.
-    pub fn decode(frame: &[u8]) -> Result<Self, DecodeError> {
+    pub(crate) fn decode(frame: &[u8]) -> Result<Self, DecodeError> {
         let texts: BTreeMap<String, PartitionRequest> = frame::decode(KEY, frame)?;
         if texts.len() > MAX_PARTITIONS {
             return Err(DecodeError(format!(

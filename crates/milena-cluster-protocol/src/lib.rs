@@ -29,7 +29,8 @@ pub mod schemas;
 pub mod tls;
 pub mod usage;
 
-pub use endpoint::{Endpoint, operator_annotation, read_operator};
+pub(crate) use endpoint::read_operator;
+pub use endpoint::{Endpoint, operator_annotation};
 pub use exchange::{introduce, read_frame};
 pub use frame::{DecodeError, MAX_FRAME};
 pub use introduction::{Introduction, IntroductionResponse, Member};

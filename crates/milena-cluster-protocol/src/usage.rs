@@ -21,7 +21,7 @@ use crate::frame;
 pub(crate) const KEY: i16 = 0x4d4e;
 /// A usage response lists this many of the broker's largest partitions, plus this many of its busiest other
 /// partitions.
-pub const HEAVIEST: usize = 128;
+pub(crate) const HEAVIEST: usize = 128;
 
 /// A request for a broker's disk usage and traffic.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

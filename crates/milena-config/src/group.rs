@@ -19,12 +19,6 @@ macro_rules! group_config {
                 Self { $($field: Typed::read(&configs::group_value($name, own, broker.values.all())),)* }
             }
 
-            /// Returns the effective config of the group with this ID. This parses strings, so do not call it
-            /// for every request.
-            pub fn of_group(broker: &BrokerConfig, group: &str) -> Self {
-                Self::resolve(broker, broker.layers.groups.get(group).unwrap_or(&Config::new()))
-            }
-
             /// The config keys that have a field.
             #[cfg(test)]
             const NAMES: &[&str] = &[$($name),*];
@@ -162,6 +156,6 @@ mod tests {
         let streams = StreamsGroupConfig::resolve(&broker, &own);
         assert_eq!(streams.num_standby_replicas, 1);
         assert_eq!(streams.rack_aware_assignment_tags, ["zone", "rack"]);
-        assert_eq!(ShareGroupConfig::of_group(&broker, "any").auto_offset_reset, OffsetReset::Latest);
+        assert_eq!(ShareGroupConfig::resolve(&broker, &Config::new()).auto_offset_reset, OffsetReset::Latest);
     }
 }

@@ -17,7 +17,7 @@ pub enum Throttled {
 
 impl Throttled {
     /// Parses a config value that has already been validated.
-    pub fn read(text: &str) -> Throttled {
+    pub(crate) fn read(text: &str) -> Throttled {
         if text.trim() == "*" {
             return Throttled::All;
         }

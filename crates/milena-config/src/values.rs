@@ -72,7 +72,7 @@ impl Values {
 ///
 /// Values are validated beforehand, so parsing does not fail. A value that is valid but out of range for the
 /// type saturates.
-pub trait Typed {
+pub(crate) trait Typed {
     /// Parses a validated config value.
     fn read(text: &str) -> Self;
 }

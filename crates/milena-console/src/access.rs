@@ -20,7 +20,7 @@ struct PrincipalRow {
 }
 
 #[derive(Deserialize)]
-pub struct ChangeAcl {
+pub(crate) struct ChangeAcl {
     acl: Acl,
     #[serde(default)]
     remove: bool,
@@ -28,19 +28,19 @@ pub struct ChangeAcl {
 
 #[derive(Deserialize)]
 #[serde(tag = "action", rename_all = "lowercase")]
-pub enum ChangePassword {
+pub(crate) enum ChangePassword {
     Set { name: String, password: String },
     Remove { name: String },
 }
 
 /// Lists the ACLs whose principal or resource name matches the search.
-pub async fn acls(session: &Session, call: &ApiRequest) -> ApiResult {
+pub(crate) async fn acls(session: &Session, call: &ApiRequest) -> ApiResult {
     let acls = list_acls(session).await?;
     page(call, acls.is_some(), acls.unwrap_or_default(), |acl| format!("{} {}", acl.principal, acl.name))
 }
 
 /// Lists the principals that have a password or an ACL.
-pub async fn users(session: &Session, call: &ApiRequest) -> ApiResult {
+pub(crate) async fn users(session: &Session, call: &ApiRequest) -> ApiResult {
     let acls = list_acls(session).await?;
     let mut rows = BTreeMap::<String, PrincipalRow>::new();
     for user in session.cluster().await?.users().await? {
@@ -75,7 +75,7 @@ fn page<T: Serialize>(
     response::json(&json!({ "isEnforced": is_enforced, "found": rows.len(), "rows": page }))
 }
 
-pub async fn change_acl(session: &Session, ChangeAcl { acl, remove }: ChangeAcl) -> ApiResult {
+pub(crate) async fn change_acl(session: &Session, ChangeAcl { acl, remove }: ChangeAcl) -> ApiResult {
     let cluster = session.cluster().await?;
     if remove {
         cluster.delete_acls(&[acl]).await?;
@@ -88,7 +88,7 @@ pub async fn change_acl(session: &Session, ChangeAcl { acl, remove }: ChangeAcl)
     response::json(&json!({}))
 }
 
-pub async fn change_password(session: &Session, change: ChangePassword) -> ApiResult {
+pub(crate) async fn change_password(session: &Session, change: ChangePassword) -> ApiResult {
     let cluster = session.cluster().await?;
     match change {
         ChangePassword::Set { password, .. } if password.is_empty() => {

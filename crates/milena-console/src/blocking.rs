@@ -10,7 +10,7 @@ use tokio::{
 use crate::response::ApiError;
 
 /// Runs a future on a blocking thread. It runs to completion even if the browser disconnects.
-pub async fn run_blocking<T, F>(act: impl FnOnce() -> F + Send + 'static) -> Result<T, ApiError>
+pub(crate) async fn run_blocking<T, F>(act: impl FnOnce() -> F + Send + 'static) -> Result<T, ApiError>
 where
     T: Send + 'static,
     F: Future<Output = milena_admin::Result<T>>,

@@ -18,7 +18,7 @@ const MAX_REFRESH_INTERVAL: Duration = Duration::from_secs(20);
 const LIFETIME_PER_LOAD_TIME: u32 = 20;
 
 /// A cached value. Concurrent callers share one load.
-pub struct Cached<T>(Mutex<Option<CachedResponse<T>>>);
+pub(crate) struct Cached<T>(Mutex<Option<CachedResponse<T>>>);
 
 struct CachedResponse<T> {
     value: Arc<T>,
@@ -33,7 +33,7 @@ impl<T> Default for Cached<T> {
 
 impl<T> Cached<T> {
     /// Returns the cached value, and reloads it first if it has expired.
-    pub async fn get<E, F: Future<Output = Result<T, E>>>(
+    pub(crate) async fn get<E, F: Future<Output = Result<T, E>>>(
         &self,
         load: impl FnOnce() -> F,
     ) -> Result<Arc<T>, E> {
@@ -50,7 +50,7 @@ impl<T> Cached<T> {
     }
 
     /// Invalidates the cached value.
-    pub async fn forget(&self) {
+    pub(crate) async fn forget(&self) {
         *self.0.lock().await = None;
     }
 }

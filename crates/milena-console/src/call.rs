@@ -17,7 +17,7 @@ const MAX_BODY: usize = 8 << 20;
 const MAX_BODY_TOKENS: usize = 20_000;
 
 /// A fully read API request.
-pub struct ApiRequest {
+pub(crate) struct ApiRequest {
     /// GET for reads, POST for changes.
     pub method: Method,
     /// Request headers.
@@ -28,7 +28,7 @@ pub struct ApiRequest {
 
 impl ApiRequest {
     /// Reads the whole request. The body may not exceed `MAX_BODY` or `memory_bytes`, whichever is smaller.
-    pub async fn read<B>(request: Request<B>, memory_bytes: usize) -> Result<ApiRequest, ApiError>
+    pub(crate) async fn read<B>(request: Request<B>, memory_bytes: usize) -> Result<ApiRequest, ApiError>
     where
         B: Body<Data = Bytes>,
         B::Error: Into<Box<dyn Error + Send + Sync>>,
@@ -46,7 +46,7 @@ impl ApiRequest {
     }
 
     /// Returns the credentials in the `Authorization` header.
-    pub fn credentials(&self) -> Option<Credentials> {
+    pub(crate) fn credentials(&self) -> Option<Credentials> {
         let (scheme, value) = self.headers.get(AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
         match (scheme, value.trim()) {
             (_, "") => None,
@@ -63,33 +63,33 @@ impl ApiRequest {
     }
 
     /// Returns a query parameter, or `None` if it is missing or empty.
-    pub fn get(&self, name: &str) -> Option<&str> {
+    pub(crate) fn get(&self, name: &str) -> Option<&str> {
         self.query.get(name).map(String::as_str).filter(|value| !value.is_empty())
     }
 
     /// Returns a required query parameter.
-    pub fn need(&self, name: &str) -> Result<&str, ApiError> {
+    pub(crate) fn need(&self, name: &str) -> Result<&str, ApiError> {
         self.get(name).ok_or_else(|| ApiError::bad_request(format!("{name} is missing")))
     }
 
     /// Parses an optional query parameter.
-    pub fn number<T: FromStr>(&self, name: &str) -> Result<Option<T>, ApiError> {
+    pub(crate) fn number<T: FromStr>(&self, name: &str) -> Result<Option<T>, ApiError> {
         let wrong = |text| ApiError::bad_request(format!("{name}: {text:?} is not a valid number"));
         self.get(name).map(|text| text.parse().map_err(|_| wrong(text))).transpose()
     }
 
     /// Returns the requested page of a list as offset and length.
-    pub fn window(&self) -> Result<(usize, usize), ApiError> {
+    pub(crate) fn window(&self) -> Result<(usize, usize), ApiError> {
         Ok((self.number("from")?.unwrap_or(0), self.count()?))
     }
 
     /// Returns the requested page size.
-    pub fn count(&self) -> Result<usize, ApiError> {
+    pub(crate) fn count(&self) -> Result<usize, ApiError> {
         Ok(self.number("count")?.unwrap_or(50).min(500))
     }
 
     /// Parses the body as JSON.
-    pub fn body<T: DeserializeOwned>(&self) -> Result<T, ApiError> {
+    pub(crate) fn body<T: DeserializeOwned>(&self) -> Result<T, ApiError> {
         if milena_schemas::count_json_tokens(&self.body) > MAX_BODY_TOKENS {
             let text = format!("the body has more than {MAX_BODY_TOKENS} JSON keys and values");
             return Err(ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, text));

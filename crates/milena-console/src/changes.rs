@@ -126,7 +126,7 @@ enum ResetTo {
 }
 
 /// Handles a POST request, then invalidates the session's caches.
-pub async fn handle(session: &Session, route: &str, call: &ApiRequest) -> ApiResult {
+pub(crate) async fn handle(session: &Session, route: &str, call: &ApiRequest) -> ApiResult {
     let response = match route {
         "topics" => create_topic(session, call.body()?).await,
         "deleted" => restore(session, call.body()?).await,

@@ -10,7 +10,7 @@ use crate::{
 };
 
 /// Handles `/api/clients`: one page of the client connections.
-pub async fn connected(session: &Session, call: &ApiRequest) -> ApiResult {
+pub(crate) async fn connected(session: &Session, call: &ApiRequest) -> ApiResult {
     let (from, count) = call.window()?;
     let wanted = call.get("search").unwrap_or_default().trim().to_lowercase();
     let mut clients = session.cluster().await?.connected_clients().await?.unwrap_or_default();
@@ -34,13 +34,13 @@ pub async fn connected(session: &Session, call: &ApiRequest) -> ApiResult {
 }
 
 /// Handles `/api/transactions`: the open transactions.
-pub async fn transactions(session: &Session) -> ApiResult {
+pub(crate) async fn transactions(session: &Session) -> ApiResult {
     let transactions = session.cluster().await?.open_transactions().await?;
     response::json(&json!({ "transactions": transactions }))
 }
 
 /// Handles `/api/quotas`: the client quotas.
-pub async fn quotas(session: &Session) -> ApiResult {
+pub(crate) async fn quotas(session: &Session) -> ApiResult {
     let quotas = session.cluster().await?.quotas().await?;
     response::json(&json!({ "quotas": quotas }))
 }

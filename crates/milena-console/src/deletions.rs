@@ -14,7 +14,7 @@ use crate::{
 
 /// The body of `POST /api/delete-topic`.
 #[derive(Deserialize)]
-pub struct DeleteTopic {
+pub(crate) struct DeleteTopic {
     topic: String,
     /// The ID of the topic that the user saw.
     id: String,
@@ -22,7 +22,7 @@ pub struct DeleteTopic {
 
 /// The body of `POST /api/empty-topic`.
 #[derive(Deserialize)]
-pub struct EmptyTopic {
+pub(crate) struct EmptyTopic {
     topic: String,
     /// The ID of the topic that the user saw.
     id: String,
@@ -32,7 +32,7 @@ pub struct EmptyTopic {
 
 /// The body of `POST /api/delete-group`.
 #[derive(Deserialize)]
-pub struct DeleteGroup {
+pub(crate) struct DeleteGroup {
     group: String,
 }
 
@@ -50,7 +50,7 @@ async fn check_topic(session: &Session, name: &str, id: &str) -> Result<(), ApiE
 }
 
 /// Deletes a topic and its records.
-pub async fn delete_topic(session: &Session, request: DeleteTopic) -> ApiResult {
+pub(crate) async fn delete_topic(session: &Session, request: DeleteTopic) -> ApiResult {
     check_topic(session, &request.topic, &request.id).await?;
     let cluster = session.cluster().await?.clone();
     let outcomes = run_blocking(async move || cluster.delete_topics(&[request.topic]).await).await?;
@@ -64,13 +64,13 @@ async fn plan_emptying(session: &Session, topic: String) -> Result<RecordDeletio
 }
 
 /// Handles `/api/emptying`: the warnings about emptying a topic, or the reason why it is impossible.
-pub async fn emptying_warnings(session: &Session, call: &ApiRequest) -> ApiResult {
+pub(crate) async fn emptying_warnings(session: &Session, call: &ApiRequest) -> ApiResult {
     let plan = plan_emptying(session, call.need("topic")?.to_owned()).await?;
     response::json(&json!({ "warnings": plan.warnings }))
 }
 
 /// Deletes a topic's records up to the end offsets that the user saw.
-pub async fn empty_topic(session: &Session, request: EmptyTopic) -> ApiResult {
+pub(crate) async fn empty_topic(session: &Session, request: EmptyTopic) -> ApiResult {
     let mut plan = plan_emptying(session, request.topic.clone()).await?;
     check_topic(session, &request.topic, &request.id).await?;
     for planned in &mut plan.partitions {
@@ -92,7 +92,7 @@ pub async fn empty_topic(session: &Session, request: EmptyTopic) -> ApiResult {
 }
 
 /// Deletes a group that has no members, and its offsets.
-pub async fn delete_group(session: &Session, request: DeleteGroup) -> ApiResult {
+pub(crate) async fn delete_group(session: &Session, request: DeleteGroup) -> ApiResult {
     let cluster = session.cluster().await?.clone();
     let outcomes = run_blocking(async move || cluster.delete_groups(&[request.group]).await).await?;
     outcomes.into_iter().try_for_each(|(_, outcome)| outcome)?;

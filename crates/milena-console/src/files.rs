@@ -62,7 +62,7 @@ const FILES: &[(&str, &str, &[u8])] = &[
 ];
 
 /// Returns a file, or 304 Not Modified if the browser's ETag matches.
-pub fn handle(path: &str, headers: &HeaderMap) -> Response<Full<Bytes>> {
+pub(crate) fn handle(path: &str, headers: &HeaderMap) -> Response<Full<Bytes>> {
     let name = match path.trim_start_matches('/') {
         "" => "index.html",
         name => name,

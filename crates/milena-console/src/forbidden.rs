@@ -9,7 +9,7 @@ use milena_admin::{
 use crate::response::ApiError;
 
 /// Puts the missing permission into the message of an authorization error. Other errors are returned unchanged.
-pub fn explain(error: ApiError, method: &Method, route: &str) -> ApiError {
+pub(crate) fn explain(error: ApiError, method: &Method, route: &str) -> ApiError {
     let Some((kind, requested)) = error.denied else { return error };
     let operation =
         if method == Method::POST { required_to_change(route, kind) } else { required_to_view(route, kind) };

@@ -16,7 +16,7 @@ use crate::{
 const OVERVIEW_GROUPS: usize = 8;
 
 /// All groups with their offsets and lag, sorted by name.
-pub type Lags = Vec<GroupDetails>;
+pub(crate) type Lags = Vec<GroupDetails>;
 
 #[derive(Serialize)]
 struct GroupRow<'a> {
@@ -43,7 +43,7 @@ impl GroupRow<'_> {
 }
 
 /// Returns all consumer groups with their offsets and lag, from the session's cache if possible.
-pub async fn lags(session: &Session) -> Result<Arc<Lags>> {
+pub(crate) async fn lags(session: &Session) -> Result<Arc<Lags>> {
     session.lags.get(|| fetch_lags(session)).await
 }
 
@@ -56,7 +56,7 @@ async fn fetch_lags(session: &Session) -> Result<Lags> {
 }
 
 /// Handles `/api/groups`: one page of the consumer groups.
-pub async fn handle(session: &Session, call: &ApiRequest) -> ApiResult {
+pub(crate) async fn handle(session: &Session, call: &ApiRequest) -> ApiResult {
     let (from, count) = call.window()?;
     let groups = lags(session).await?;
     let hidden = groups.is_empty() && session.hides_topics().await?;
@@ -79,7 +79,7 @@ pub async fn handle(session: &Session, call: &ApiRequest) -> ApiResult {
 }
 
 /// Handles `/api/lagging`: stalled groups first, then other groups that are not advancing.
-pub async fn lagging(session: &Session) -> ApiResult {
+pub(crate) async fn lagging(session: &Session) -> ApiResult {
     let groups = lags(session).await?;
     let mut rows: Vec<_> =
         groups.iter().map(GroupRow::of).filter(|row| row.standing.reason.is_some()).collect();
@@ -95,7 +95,7 @@ pub async fn lagging(session: &Session) -> ApiResult {
 }
 
 /// Handles `/api/group`: the group's partitions, consumers and next unconsumed records.
-pub async fn one(session: &Session, call: &ApiRequest) -> ApiResult {
+pub(crate) async fn one(session: &Session, call: &ApiRequest) -> ApiResult {
     #[derive(Serialize)]
     #[serde(rename_all = "camelCase")]
     struct OneGroup<'a> {
@@ -122,7 +122,7 @@ fn force_effect(group: &GroupDetails) -> String {
 }
 
 /// Handles `/api/readers`: the groups that consume a topic, with their lag on it.
-pub async fn readers(session: &Session, call: &ApiRequest) -> ApiResult {
+pub(crate) async fn readers(session: &Session, call: &ApiRequest) -> ApiResult {
     let topic = call.need("topic")?;
     let groups = lags(session).await?;
     let readers = groups.iter().filter_map(|group| {

@@ -8,7 +8,7 @@ use crate::response::ApiError;
 
 /// Checks that the `Host` header names this broker. Otherwise a malicious site could resolve its own DNS name
 /// to the broker and read the API (DNS rebinding).
-pub fn check_host<B>(request: &Request<B>, names: &[String]) -> Result<(), ApiError> {
+pub(crate) fn check_host<B>(request: &Request<B>, names: &[String]) -> Result<(), ApiError> {
     let given = request.headers().get(header::HOST).and_then(|host| host.to_str().ok());
     // HTTP/2 and absolute-form requests carry the host in the URI.
     let authority = given.or_else(|| request.uri().authority().map(|authority| authority.as_str()));
@@ -42,7 +42,7 @@ fn host_of(authority: &str) -> &str {
 }
 
 /// Checks that the request comes from the console itself, not from another site open in the browser.
-pub fn check_origin(headers: &HeaderMap) -> Result<(), ApiError> {
+pub(crate) fn check_origin(headers: &HeaderMap) -> Result<(), ApiError> {
     let text = |name| headers.get(name).and_then(|value| value.to_str().ok());
     let own = text(header::HOST);
     let origin =

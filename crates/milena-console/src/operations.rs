@@ -19,7 +19,7 @@ struct Restart {
 }
 
 /// Explains what a principal may do, or lists the super users if none is named. Requires Describe on the cluster.
-pub async fn permissions(host: &dyn Host, session: &Session, call: &ApiRequest) -> ApiResult {
+pub(crate) async fn permissions(host: &dyn Host, session: &Session, call: &ApiRequest) -> ApiResult {
     let principal = call.get("principal").map(str::trim);
     let filter =
         AclFilter { principal: Some(principal.unwrap_or("User:*").to_owned()), ..AclFilter::default() };
@@ -43,14 +43,14 @@ pub async fn permissions(host: &dyn Host, session: &Session, call: &ApiRequest) 
 }
 
 /// Lists connectors. Requires DescribeConfigs on the cluster.
-pub async fn connectors(host: &dyn Host, session: &Session) -> ApiResult {
+pub(crate) async fn connectors(host: &dyn Host, session: &Session) -> ApiResult {
     session.cluster().await?.settings(&[ConfigResource::Brokers], None).await?;
     let connectors = operations(host)?.connectors().await.map_err(bad_gateway)?;
     response::json(&json!({ "connectors": connectors }))
 }
 
 /// Restarts a connector. Requires AlterConfigs on the cluster.
-pub async fn restart_connector(host: &dyn Host, session: &Session, call: &ApiRequest) -> ApiResult {
+pub(crate) async fn restart_connector(host: &dyn Host, session: &Session, call: &ApiRequest) -> ApiResult {
     let Restart { connector } = call.body()?;
     session.cluster().await?.check_may_alter_configs().await?;
     operations(host)?.restart_connector(&connector, call.credentials()).await.map_err(bad_gateway)?;
@@ -58,7 +58,7 @@ pub async fn restart_connector(host: &dyn Host, session: &Session, call: &ApiReq
 }
 
 /// Lists restore points. Requires DescribeConfigs on the cluster.
-pub async fn restore_points(host: &dyn Host, session: &Session, call: &ApiRequest) -> ApiResult {
+pub(crate) async fn restore_points(host: &dyn Host, session: &Session, call: &ApiRequest) -> ApiResult {
     let (skip, count) = call.window()?;
     session.cluster().await?.settings(&[ConfigResource::Brokers], None).await?;
     response::json(&operations(host)?.restore_points(skip, count).await.map_err(bad_gateway)?)

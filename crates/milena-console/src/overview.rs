@@ -87,7 +87,7 @@ struct Cause {
 }
 
 /// Handles `/api/overview`: cluster health and broker load.
-pub async fn handle(session: &Session) -> ApiResult {
+pub(crate) async fn handle(session: &Session) -> ApiResult {
     let cluster = session.cluster().await?;
     let (seen, topics, diagnosis) =
         futures::try_join!(cluster.overview(), session.topics(), session.health())?;
@@ -134,7 +134,7 @@ pub async fn handle(session: &Session) -> ApiResult {
 
 /// Loads a section of the overview that needs every broker. Fails at once if one is unresponsive, so that the
 /// section does not hold up the diagnosis.
-pub async fn section(session: &Session, load: impl Future<Output = ApiResult>) -> ApiResult {
+pub(crate) async fn section(session: &Session, load: impl Future<Output = ApiResult>) -> ApiResult {
     match session.health().await?.unresponsive.first() {
         Some(id) => {
             Err(ApiError::new(StatusCode::SERVICE_UNAVAILABLE, format!("broker {id} does not respond")))

@@ -18,7 +18,7 @@ const SAMPLING_PAUSE_FACTOR: u32 = 20;
 
 /// Produce rates by topic.
 #[derive(Default)]
-pub struct Rates(Mutex<Samples>);
+pub(crate) struct Rates(Mutex<Samples>);
 
 #[derive(Default)]
 struct Samples {
@@ -36,7 +36,7 @@ struct Sample {
 
 impl Rates {
     /// Returns records per second for each topic that was sampled at least twice.
-    pub async fn known(&self) -> HashMap<String, f64> {
+    pub(crate) async fn known(&self) -> HashMap<String, f64> {
         let samples = self.0.lock().await;
         let known = |(topic, sample): (&String, &Sample)| Some((topic.clone(), sample.rate?));
         samples.topics.iter().filter_map(known).collect()
@@ -45,7 +45,7 @@ impl Rates {
     /// Samples the end offsets of `topics` and updates their produce rates. Pass `all` as true if `topics`
     /// lists every topic of the cluster. Sampling every topic is expensive, so it is skipped if it was last
     /// done too recently.
-    pub async fn measure(&self, cluster: &Cluster, topics: &[&Topic], all: bool) -> Result<()> {
+    pub(crate) async fn measure(&self, cluster: &Cluster, topics: &[&Topic], all: bool) -> Result<()> {
         let mut samples = self.0.lock().await;
         let begun = Instant::now();
         if all && samples.all.is_some_and(|next| begun < next) {

@@ -24,7 +24,7 @@ use crate::{
     topic::led,
 };
 use data::Data;
-pub use export::export;
+pub(crate) use export::export;
 use filter::Filter;
 use walk::{Found, PageCursor, PartitionCursor, Walk};
 
@@ -63,7 +63,7 @@ struct Records {
 }
 
 /// Handles `/api/records`: one page of a topic's records that match the search.
-pub async fn handle(session: &Session, call: &ApiRequest) -> ApiResult {
+pub(crate) async fn handle(session: &Session, call: &ApiRequest) -> ApiResult {
     let count = call.count()?;
     let filter = Filter::new(call.get("key"), call.get("value"), call.get("header"))?;
     let cluster = session.cluster().await?;
@@ -185,7 +185,7 @@ async fn find(session: &Session, call: &ApiRequest) -> std::result::Result<Recor
 }
 
 /// Reads one record, or fails with 404 if the offset has none.
-pub async fn record_at(
+pub(crate) async fn record_at(
     session: &Session,
     topic: &str,
     partition: i32,
@@ -220,7 +220,7 @@ async fn decode<'a>(session: &Session, call: &ApiRequest, record: &'a Record) ->
 }
 
 /// Handles `/api/record`: one record in full.
-pub async fn one(session: &Session, call: &ApiRequest) -> ApiResult {
+pub(crate) async fn one(session: &Session, call: &ApiRequest) -> ApiResult {
     let record = find(session, call).await?;
     let decoded = decode(session, call, &record).await?;
     let readable = decoded.readable();
@@ -242,7 +242,7 @@ pub async fn one(session: &Session, call: &ApiRequest) -> ApiResult {
 }
 
 /// Handles `/api/bytes`: the raw key or value as a download, or with `decoded` the schema-decoded form.
-pub async fn bytes(session: &Session, call: &ApiRequest) -> ApiResult {
+pub(crate) async fn bytes(session: &Session, call: &ApiRequest) -> ApiResult {
     let mut record = find(session, call).await?;
     if call.get("decoded").is_some() {
         let readable = decode(session, call, &record).await?.readable();

@@ -10,7 +10,7 @@ use milena_admin::{Error, KafkaError, Resource, ResourceKind};
 use serde::Serialize;
 
 /// Result of a route handler.
-pub type ApiResult = Result<Response<Full<Bytes>>, ApiError>;
+pub(crate) type ApiResult = Result<Response<Full<Bytes>>, ApiError>;
 
 /// Headers of every response. They allow only the console's own scripts and styles, and block requests to
 /// other hosts and framing.
@@ -39,12 +39,12 @@ pub struct ApiError {
 
 impl ApiError {
     /// Creates an error with the given status and message.
-    pub fn new(status: StatusCode, text: impl Into<String>) -> ApiError {
+    pub(crate) fn new(status: StatusCode, text: impl Into<String>) -> ApiError {
         ApiError { status, text: text.into(), denied: None }
     }
 
     /// Creates a 400 Bad Request error.
-    pub fn bad_request(text: impl Into<String>) -> ApiError {
+    pub(crate) fn bad_request(text: impl Into<String>) -> ApiError {
         ApiError::new(StatusCode::BAD_REQUEST, text)
     }
 }
@@ -83,7 +83,7 @@ impl From<ApiError> for Response<Full<Bytes>> {
 }
 
 /// Returns an uncacheable JSON response.
-pub fn json(value: &impl Serialize) -> ApiResult {
+pub(crate) fn json(value: &impl Serialize) -> ApiResult {
     let body = serde_json::to_vec(value)
         .map_err(|error| ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))?;
     let mut response = respond(StatusCode::OK, "application/json", body.into());
@@ -92,12 +92,12 @@ pub fn json(value: &impl Serialize) -> ApiResult {
 }
 
 /// Returns 405 Method Not Allowed.
-pub fn wrong_method() -> Response<Full<Bytes>> {
+pub(crate) fn wrong_method() -> Response<Full<Bytes>> {
     ApiError::new(StatusCode::METHOD_NOT_ALLOWED, "only GET is supported").into()
 }
 
 /// Builds a response with the security headers.
-pub fn respond(status: StatusCode, kind: &'static str, body: Bytes) -> Response<Full<Bytes>> {
+pub(crate) fn respond(status: StatusCode, kind: &'static str, body: Bytes) -> Response<Full<Bytes>> {
     let mut response = Response::new(Full::new(body));
     *response.status_mut() = status;
     let headers = response.headers_mut();

@@ -13,7 +13,7 @@ use crate::{
 };
 
 /// Handles one request. Boxed, because the compiler cannot prove that the unboxed future is `Send`.
-pub fn handle<'a>(console: &'a Console, route: &'a str, call: ApiRequest) -> BoxFuture<'a, ApiResult> {
+pub(crate) fn handle<'a>(console: &'a Console, route: &'a str, call: ApiRequest) -> BoxFuture<'a, ApiResult> {
     Box::pin(find(console, route, call))
 }
 

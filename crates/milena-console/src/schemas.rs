@@ -25,7 +25,7 @@ async fn registry(session: &Session) -> Result<Registry, ApiError> {
 }
 
 /// Handles `/api/subjects`: one page of the schema registry's subjects.
-pub async fn subjects(session: &Session, call: &ApiRequest) -> ApiResult {
+pub(crate) async fn subjects(session: &Session, call: &ApiRequest) -> ApiResult {
     let (from, count) = call.window()?;
     let registry = registry(session).await?;
     let mut names = registry.subject_names(false).await?;
@@ -39,7 +39,7 @@ pub async fn subjects(session: &Session, call: &ApiRequest) -> ApiResult {
 
 /// Handles `/api/subject`: a subject's versions, their usage, and a diff of two versions, by default the last
 /// two.
-pub async fn one(session: &Session, call: &ApiRequest) -> ApiResult {
+pub(crate) async fn one(session: &Session, call: &ApiRequest) -> ApiResult {
     let (name, registry) = (call.need("subject")?, registry(session).await?);
     let mut uses = registry.uses(name, LISTED_VERSIONS).await?;
     // Show the schemas even if the groups cannot be loaded.
@@ -72,14 +72,14 @@ pub async fn one(session: &Session, call: &ApiRequest) -> ApiResult {
 
 /// The body of `POST /api/subjects`.
 #[derive(Deserialize)]
-pub struct RegisterSchema {
+pub(crate) struct RegisterSchema {
     subject: String,
     #[serde(flatten)]
     text: SchemaText,
 }
 
 /// Registers a schema as the next version of a subject, unless the subject already has it.
-pub async fn register(session: &Session, request: RegisterSchema) -> ApiResult {
+pub(crate) async fn register(session: &Session, request: RegisterSchema) -> ApiResult {
     let (RegisterSchema { subject, text }, registry) = (request, registry(session).await?);
     // The lookup only selects the message. The registration reports any error.
     let existing = registry.look_up(&subject, &text, false).await.ok().flatten().map(|it| it.version);
@@ -106,7 +106,7 @@ pub async fn register(session: &Session, request: RegisterSchema) -> ApiResult {
 }
 
 /// Handles `/api/schema`: the subject and version for a schema ID, preferring the topic's own subject.
-pub async fn by_id(session: &Session, call: &ApiRequest) -> ApiResult {
+pub(crate) async fn by_id(session: &Session, call: &ApiRequest) -> ApiResult {
     let id: i32 = call.number("id")?.ok_or_else(|| ApiError::bad_request("id is missing"))?;
     let found = registry(session).await?.versions_with_id(id).await?;
     let own = found.iter().find(|it| Some(it.subject.as_str()) == call.get("subject"));

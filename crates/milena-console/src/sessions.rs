@@ -19,7 +19,7 @@ const SESSION_IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Open sessions, by credentials.
 #[derive(Clone, Default)]
-pub struct Sessions(Arc<Mutex<HashMap<Option<Credentials>, SessionEntry>>>);
+pub(crate) struct Sessions(Arc<Mutex<HashMap<Option<Credentials>, SessionEntry>>>);
 
 struct SessionEntry {
     session: Arc<Session>,
@@ -27,7 +27,7 @@ struct SessionEntry {
 }
 
 /// One user's cluster connection and caches.
-pub struct Session {
+pub(crate) struct Session {
     config: Config,
     cluster: OnceCell<Cluster>,
     topics: Cached<Vec<Topic>>,
@@ -46,7 +46,7 @@ pub struct Session {
 
 impl Sessions {
     /// Returns the session for these credentials, and creates it if needed.
-    pub fn of(
+    pub(crate) fn of(
         &self,
         host: &dyn Host,
         credentials: Option<Credentials>,
@@ -101,43 +101,43 @@ impl Session {
     }
 
     /// Returns the admin client, which connects on first use.
-    pub async fn cluster(&self) -> Result<&Cluster> {
+    pub(crate) async fn cluster(&self) -> Result<&Cluster> {
         self.cluster.get_or_try_init(|| Cluster::connect(self.config.clone())).await
     }
 
     /// Returns all topics, sorted by name.
-    pub async fn topics(&self) -> Result<Arc<Vec<Topic>>> {
+    pub(crate) async fn topics(&self) -> Result<Arc<Vec<Topic>>> {
         let cluster = self.cluster().await?;
         self.topics.get(|| cluster.topics()).await
     }
 
     /// Returns whether ACLs hide topics from this user. The result is cached for the whole session, because
     /// the check sends a Metadata request, and the audit log records each denied request.
-    pub async fn hides_topics(&self) -> Result<bool> {
+    pub(crate) async fn hides_topics(&self) -> Result<bool> {
         let cluster = self.cluster().await?;
         Ok(*self.hides_topics.get_or_init(|| cluster.hides_topics()).await)
     }
 
     /// Returns the health of all partitions and brokers.
-    pub async fn health(&self) -> Result<Arc<Diagnosis>> {
+    pub(crate) async fn health(&self) -> Result<Arc<Diagnosis>> {
         let cluster = self.cluster().await?;
         self.health.get(|| cluster.diagnose()).await
     }
 
     /// Returns log sizes and free disk space.
-    pub async fn disks(&self) -> Result<Arc<Vec<LogDir>>> {
+    pub(crate) async fn disks(&self) -> Result<Arc<Vec<LogDir>>> {
         let cluster = self.cluster().await?;
         self.disks.get(|| cluster.log_dirs()).await
     }
 
     /// Returns the soft-deleted topics.
-    pub async fn deleted(&self) -> Result<Arc<Vec<DeletedTopic>>> {
+    pub(crate) async fn deleted(&self) -> Result<Arc<Vec<DeletedTopic>>> {
         let cluster = self.cluster().await?;
         self.deleted.get(|| cluster.deleted_topics()).await
     }
 
     /// Invalidates the session's cached responses after the user has changed something in the cluster.
-    pub async fn forget(&self) {
+    pub(crate) async fn forget(&self) {
         self.topics.forget().await;
         self.health.forget().await;
         self.disks.forget().await;

@@ -27,7 +27,7 @@ struct PartitionRow<'a> {
 }
 
 /// Handles `/api/topic`: the partitions of one topic.
-pub async fn partitions(session: &Session, call: &ApiRequest) -> ApiResult {
+pub(crate) async fn partitions(session: &Session, call: &ApiRequest) -> ApiResult {
     let cluster = session.cluster().await?;
     let topic = cluster.topic(call.need("topic")?).await?;
     let led = [led(&topic)];
@@ -63,14 +63,14 @@ pub async fn partitions(session: &Session, call: &ApiRequest) -> ApiResult {
 }
 
 /// Returns the topic without its leaderless partitions, whose offsets cannot be listed.
-pub fn led(topic: &Topic) -> Topic {
+pub(crate) fn led(topic: &Topic) -> Topic {
     let mut topic = topic.clone();
     topic.partitions.retain(|partition| partition.leader.is_some());
     topic
 }
 
 /// Handles `/api/mirrored-by`: the KafkaMirror that proxies the topic's changes to its source, if any.
-pub async fn mirrored_by(session: &Session, call: &ApiRequest) -> ApiResult {
+pub(crate) async fn mirrored_by(session: &Session, call: &ApiRequest) -> ApiResult {
     let topic = call.need("topic")?.to_owned();
     let cluster = session.cluster().await?.clone();
     let mirror = run_blocking(async move || cluster.mirrored_by(&topic).await).await?;
@@ -89,7 +89,7 @@ struct SettingRow {
 
 /// Handles `/api/settings`: a topic's configs, with topic-level overrides first and other non-default values
 /// next.
-pub async fn settings(session: &Session, call: &ApiRequest) -> ApiResult {
+pub(crate) async fn settings(session: &Session, call: &ApiRequest) -> ApiResult {
     let topic = ConfigResource::Topic(call.need("topic")?.to_owned());
     let mut settings = session.cluster().await?.settings_with_defaults(&topic).await?;
     settings.sort_by_key(|setting| (setting.source != Source::Topic, !setting.is_changed()));

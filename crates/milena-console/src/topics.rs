@@ -45,7 +45,7 @@ struct TopicRow {
 const MAX_DELETED_TOPICS: usize = 50;
 
 /// Handles `/api/topics`: one page of the topics.
-pub async fn handle(session: &Session, call: &ApiRequest) -> ApiResult {
+pub(crate) async fn handle(session: &Session, call: &ApiRequest) -> ApiResult {
     let (from, count) = call.window()?;
     let cluster = session.cluster().await?;
     let (topics, disks, deleted) = futures::join!(session.topics(), session.disks(), session.deleted());
@@ -114,7 +114,7 @@ pub async fn handle(session: &Session, call: &ApiRequest) -> ApiResult {
 const BUSIEST_TOPICS: usize = 5;
 
 /// Handles `/api/busiest`: the topics with the highest produce rate.
-pub async fn busiest(session: &Session) -> ApiResult {
+pub(crate) async fn busiest(session: &Session) -> ApiResult {
     let (cluster, topics) = (session.cluster().await?, session.topics().await?);
     let own: Vec<&Topic> = topics.iter().filter(|topic| !topic.internal).collect();
     session.rates.measure(cluster, &own, true).await?;

@@ -11,7 +11,7 @@ use crate::{
 
 /// Handles `/api/applications`: one page of the traffic by application and topic, and the total over all rows
 /// that match the search.
-pub async fn by_application(session: &Session, call: &ApiRequest) -> ApiResult {
+pub(crate) async fn by_application(session: &Session, call: &ApiRequest) -> ApiResult {
     let (from, count) = call.window()?;
     let wanted = call.get("search").unwrap_or_default().trim().to_lowercase();
     let by = match call.get("by") {
@@ -41,7 +41,7 @@ pub async fn by_application(session: &Session, call: &ApiRequest) -> ApiResult {
 }
 
 /// Handles `/api/costs`: one page of the replication traffic and monthly cost by topic.
-pub async fn costs(session: &Session, call: &ApiRequest) -> ApiResult {
+pub(crate) async fn costs(session: &Session, call: &ApiRequest) -> ApiResult {
     let (from, count) = call.window()?;
     let wanted = call.get("search").unwrap_or_default().trim().to_lowercase();
     let report = session.cluster().await?.cost_report().await?;

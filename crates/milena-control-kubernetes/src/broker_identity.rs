@@ -88,12 +88,12 @@ impl BrokerIdentity {
     }
 
     /// Returns the host name that is advertised to clients.
-    pub fn host(&self) -> String {
+    pub(crate) fn host(&self) -> String {
         names::broker_host(&self.cluster, &self.namespace, self.broker)
     }
 
     /// Returns the labels of the broker's Lease.
-    pub fn labels(&self) -> BTreeMap<String, String> {
+    pub(crate) fn labels(&self) -> BTreeMap<String, String> {
         [(names::CLUSTER, self.cluster.clone()), (names::BROKER, self.broker.to_string())]
             .map(|(name, value)| (name.to_owned(), value))
             .into()

@@ -21,7 +21,7 @@ use reader::{Read, Reader, Request};
 
 /// The resourceVersion up to which each watch has been applied.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Versions {
+pub(crate) struct Versions {
     /// The `resourceVersion` that the KafkaCluster watch has reached.
     pub cluster: u64,
     /// The `resourceVersion` that the KafkaTopics watch has reached.
@@ -47,12 +47,12 @@ impl Versions {
 }
 
 /// Returns an object's resourceVersion as a number, or 0 if it has none.
-pub fn version_of(object: &impl Resource) -> u64 {
+pub(crate) fn version_of(object: &impl Resource) -> u64 {
     object.meta().resource_version.as_deref().and_then(|version| version.parse().ok()).unwrap_or(0)
 }
 
 /// Lets Kafka request handlers wait until this broker's metadata has caught up with the API server.
-pub struct CatchUp {
+pub(crate) struct CatchUp {
     requests: mpsc::UnboundedSender<Request>,
     applied: watch::Receiver<Versions>,
     images: watch::Receiver<Arc<ClusterImage>>,
@@ -62,7 +62,7 @@ pub struct CatchUp {
 impl CatchUp {
     /// Creates a [`CatchUp`] and the reader that fetches current resourceVersions from the API server for it.
     /// The caller must run the reader.
-    pub fn new(
+    pub(crate) fn new(
         client: Client,
         place: &BrokerIdentity,
         applied: watch::Receiver<Versions>,
@@ -77,7 +77,7 @@ impl CatchUp {
     ///
     /// # Errors
     /// NOT_CONTROLLER if the API server cannot be read.
-    pub async fn wait(&self, scope: Scope<'_>) -> Result<(), Refusal> {
+    pub(crate) async fn wait(&self, scope: Scope<'_>) -> Result<(), Refusal> {
         match scope {
             Scope::Topics => self.wait_for_topics().await,
             Scope::TopicConfig(name) => self.wait_for_topic_config(name).await,

@@ -26,7 +26,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The owner reference that brokers put on the KafkaTopics and KafkaUsers that they create. It is set only if
 /// the KafkaCluster is a disposable copy (`spec.copyOf`).
-pub type Owner = Arc<Mutex<Option<OwnerReference>>>;
+pub(crate) type Owner = Arc<Mutex<Option<OwnerReference>>>;
 
 /// Deletion state of the KafkaCluster.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -18,7 +18,7 @@ use super::{
     topics::{Retry, with_retries},
 };
 
-pub struct ConnectorClient {
+pub(crate) struct ConnectorClient {
     connects: Api<DynamicObject>,
     connectors: Api<KafkaConnector>,
     /// The values of a KafkaConnect's `spec.cluster` that refer to this cluster.
@@ -26,7 +26,7 @@ pub struct ConnectorClient {
 }
 
 impl ConnectorClient {
-    pub fn new(client: Client, identity: &BrokerIdentity) -> ConnectorClient {
+    pub(crate) fn new(client: Client, identity: &BrokerIdentity) -> ConnectorClient {
         let BrokerIdentity { namespace, cluster, .. } = identity;
         ConnectorClient {
             connects: Api::namespaced_with(

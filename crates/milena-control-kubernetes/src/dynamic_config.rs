@@ -28,14 +28,14 @@ const MAX_CONFLICTS: u64 = 64;
 const MAX_RETRY_DELAY_MS: u64 = 100;
 
 /// Writes dynamic configs to one KafkaCluster.
-pub struct Settings {
+pub(crate) struct Settings {
     api: Api<KafkaCluster>,
     cluster: String,
 }
 
 impl Settings {
     /// Creates a writer for this broker's cluster.
-    pub fn new(client: Client, place: &BrokerIdentity) -> Settings {
+    pub(crate) fn new(client: Client, place: &BrokerIdentity) -> Settings {
         Settings { api: Api::namespaced(client, &place.namespace), cluster: place.cluster.clone() }
     }
 
@@ -44,7 +44,7 @@ impl Settings {
     ///
     /// # Errors
     /// A rejection by the API server, or `NOT_CONTROLLER` or `REQUEST_TIMED_OUT` if it does not respond.
-    pub async fn alter(&self, entity: Entity<'_>, changes: &ConfigChanges) -> Result<(), Refusal> {
+    pub(crate) async fn alter(&self, entity: Entity<'_>, changes: &ConfigChanges) -> Result<(), Refusal> {
         // Without strict validation, a field that the CRD lacks would be dropped silently.
         let parameters = PatchParams {
             field_manager: Some(MANAGER.to_owned()),

@@ -18,7 +18,7 @@ impl Topics {
     ///
     /// # Errors
     /// `POLICY_VIOLATION` if too many are pending, otherwise as for [`Topics::create`].
-    pub async fn elect(&self, id: Uuid, requests: &[ElectionRequest]) -> Result<(), Refusal> {
+    pub(crate) async fn elect(&self, id: Uuid, requests: &[ElectionRequest]) -> Result<(), Refusal> {
         self.change(id, |topic| {
             let all = merge_with_pending(topic, requests);
             if all.len() > MAX_ELECTIONS {

@@ -49,7 +49,7 @@ use super::{
 use refused_topics::RefusedTopics;
 
 /// Combines the objects of a cluster into a metadata image.
-pub struct ImageBuilder {
+pub(crate) struct ImageBuilder {
     place: BrokerIdentity,
     /// This broker's internal port and public key.
     endpoint: Endpoint,
@@ -88,7 +88,7 @@ struct Listed {
 impl ImageBuilder {
     /// Creates a builder whose image contains only this broker. It keeps `topics` in sync with the
     /// KafkaTopics, and `objects` with the KafkaPartitions.
-    pub fn new(
+    pub(crate) fn new(
         place: BrokerIdentity,
         endpoint: Endpoint,
         topics: Arc<RwLock<Index>>,
@@ -117,7 +117,7 @@ impl ImageBuilder {
     }
 
     /// Loads the topic settings that the previous process applied.
-    pub fn resume(&mut self, cache: &MetadataCache) {
+    pub(crate) fn resume(&mut self, cache: &MetadataCache) {
         self.refused_topics.cached = Some((cache.shared().load_full(), cache.history().revisions.clone()));
     }
 
@@ -126,7 +126,7 @@ impl ImageBuilder {
     ///
     /// The image also needs the KafkaCluster. Without it, the broker would have no cluster ID and would serve
     /// clients with authorization disabled.
-    pub fn is_complete(&self) -> bool {
+    pub(crate) fn is_complete(&self) -> bool {
         let Listed { cluster, topics, partitions, leases, users, credentials } = self.listed;
         let has_seen_cluster = self.wanted.is_some();
         let has_acls = self.has_initial_acls || !self.has_authorization;
@@ -134,39 +134,39 @@ impl ImageBuilder {
     }
 
     /// Marks the metadata image as incomplete until every watch has listed its objects again.
-    pub fn start_relist(&mut self) {
+    pub(crate) fn start_relist(&mut self) {
         self.listed = Listed::default();
     }
 
     /// Returns the current metadata image.
-    pub fn image(&self) -> Arc<ClusterImage> {
+    pub(crate) fn image(&self) -> Arc<ClusterImage> {
         self.assembler.image()
     }
 
     /// Returns the state of the resources that the retention guard needs.
-    pub fn resources(&self) -> &Resources {
+    pub(crate) fn resources(&self) -> &Resources {
         &self.resources
     }
 
     /// Returns, for each watched kind, the `resourceVersion` up to which the metadata image is current.
-    pub fn versions(&self) -> Versions {
+    pub(crate) fn versions(&self) -> Versions {
         self.versions
     }
 
     /// Subscribes to the values that distinguish this cluster from a clone restored from its backup: the UIDs
     /// of its Kubernetes objects, and its bucket ownership tokens.
-    pub fn lineage(&self) -> watch::Receiver<Lineage> {
+    pub(crate) fn lineage(&self) -> watch::Receiver<Lineage> {
         self.lineage.subscribe()
     }
 
     /// Subscribes to [`KafkaCluster::refusal`].
-    pub fn spec_refusal(&self) -> watch::Receiver<Option<String>> {
+    pub(crate) fn spec_refusal(&self) -> watch::Receiver<Option<String>> {
         self.spec_refusal.subscribe()
     }
 
     /// Returns whether the deletion of a topic is still pending: its KafkaTopic (`uid`) was deleted, but the
     /// operator has not recorded the deletion yet. Returns false if a new KafkaTopic has adopted the topic.
-    pub fn is_leaving(&self, topic: Uuid, uid: Uuid) -> bool {
+    pub(crate) fn is_leaving(&self, topic: Uuid, uid: Uuid) -> bool {
         let image = self.assembler.image();
         let is_back =
             || self.topics.read().by_id(topic).is_some_and(|(_, entry)| entry.uid != uid.to_string());
@@ -174,7 +174,7 @@ impl ImageBuilder {
     }
 
     /// Applies a watch event.
-    pub fn apply_change(&mut self, change: Change) {
+    pub(crate) fn apply_change(&mut self, change: Change) {
         match change {
             Change::Cluster(ObjectChange::Reached(version)) => self.versions.cluster = version,
             Change::Topic(ObjectChange::Reached(version)) => self.versions.topics = version,

@@ -13,7 +13,7 @@ use uuid::Uuid;
 
 /// The KafkaTopics of this cluster, as delivered by the watch.
 #[derive(Debug, Default)]
-pub struct Index {
+pub(crate) struct Index {
     objects: HashMap<String, Entry>,
     by_id: HashMap<Uuid, String>,
     by_topic: BTreeSet<(Arc<str>, String)>,
@@ -21,7 +21,7 @@ pub struct Index {
 
 /// The indexed fields of a KafkaTopic.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Entry {
+pub(crate) struct Entry {
     /// Topic ID.
     pub id: Uuid,
     /// The KafkaTopic's UID. It is normally also the topic ID, but differs if this KafkaTopic adopted the
@@ -43,7 +43,7 @@ pub struct Entry {
 
 /// What changed in the index when a KafkaTopic was added or updated.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Difference {
+pub(crate) struct Difference {
     /// Whether the topic is new, or its spec or its number of partitions has changed. Other changes of the status do not count.
     pub changed: bool,
     /// The KafkaTopic's previous topic ID, if the update changed or removed that ID.
@@ -53,7 +53,7 @@ pub struct Difference {
 /// Returns how many partitions a topic has once its creation is complete. The count in the KafkaTopic's
 /// status takes precedence over the count in its spec, because the operator may reject a later change of the
 /// spec.
-pub fn expected_partitions(object: &KafkaTopic) -> i32 {
+pub(crate) fn expected_partitions(object: &KafkaTopic) -> i32 {
     let id = object.topic_id().map(|id| id.to_string());
     let status = object.status.as_ref().filter(|status| status.partitions > 0 && status.topic_id == id);
     status.map_or(object.spec.partitions, |status| status.partitions)
@@ -61,7 +61,7 @@ pub fn expected_partitions(object: &KafkaTopic) -> i32 {
 
 impl Index {
     /// Adds or updates an object.
-    pub fn apply(&mut self, object: &KafkaTopic) -> Difference {
+    pub(crate) fn apply(&mut self, object: &KafkaTopic) -> Difference {
         let name = object.name_any();
         let Some(id) = object.topic_id().filter(|id| self.may_use_id(object, &name, *id)) else {
             return Difference { changed: false, former: self.remove(&name) };
@@ -104,7 +104,7 @@ impl Index {
 
     /// Removes a KafkaTopic by `metadata.name`. Returns its topic ID, unless that ID now belongs to another
     /// KafkaTopic.
-    pub fn remove(&mut self, name: &str) -> Option<Uuid> {
+    pub(crate) fn remove(&mut self, name: &str) -> Option<Uuid> {
         let entry = self.objects.remove(name)?;
         self.by_topic.remove(&(entry.topic, name.to_owned()));
         self.by_id.get(&entry.id).filter(|holder| *holder == name)?;
@@ -113,19 +113,19 @@ impl Index {
     }
 
     /// Returns the `metadata.name` and the index entry of the KafkaTopic with this topic ID.
-    pub fn by_id(&self, id: Uuid) -> Option<(String, Entry)> {
+    pub(crate) fn by_id(&self, id: Uuid) -> Option<(String, Entry)> {
         let name = self.by_id.get(&id)?;
         Some((name.clone(), self.objects.get(name)?.clone()))
     }
 
     /// Returns the topic ID of each KafkaTopic according to which this partition exists.
-    pub fn ids_with_partition(&self, topic: &str, index: i32) -> Vec<Uuid> {
+    pub(crate) fn ids_with_partition(&self, topic: &str, index: i32) -> Vec<Uuid> {
         let entries = self.claimants(topic).into_iter().filter_map(|name| self.objects.get(&name));
         entries.filter(|entry| index < entry.partitions).map(|entry| entry.id).collect()
     }
 
     /// Returns the `metadata.name` of each KafkaTopic that describes the Kafka topic `topic`.
-    pub fn claimants(&self, topic: &str) -> Vec<String> {
+    pub(crate) fn claimants(&self, topic: &str) -> Vec<String> {
         let from = (Arc::from(topic), String::new());
         let found = self.by_topic.range(from..).take_while(|(name, _)| **name == *topic);
         found.map(|(_, object)| object.clone()).collect()

@@ -42,14 +42,14 @@ const DRY_RUN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Maps each partition to the KafkaPartitions object that holds its state.
 #[derive(Debug, Default)]
-pub struct Objects {
+pub(crate) struct Objects {
     of: HashMap<PartitionKey, Arc<str>>,
     keys: HashMap<Arc<str>, Vec<PartitionKey>>,
 }
 
 impl Objects {
     /// Adds or updates an object.
-    pub fn apply(&mut self, object: &KafkaPartitions) {
+    pub(crate) fn apply(&mut self, object: &KafkaPartitions) {
         let name: Arc<str> = Arc::from(object.name_any());
         let keys: Vec<PartitionKey> =
             object.spec.partitions.keys().filter_map(|key| key.parse().ok()).collect();
@@ -62,7 +62,7 @@ impl Objects {
     }
 
     /// Forgets the partitions of the KafkaPartitions object with this name.
-    pub fn remove(&mut self, name: &str) {
+    pub(crate) fn remove(&mut self, name: &str) {
         for key in self.keys.remove(name).unwrap_or_default() {
             if self.of.get(&key).is_some_and(|object| **object == *name) {
                 self.of.remove(&key);
@@ -72,7 +72,7 @@ impl Objects {
 }
 
 /// Writes ISR changes.
-pub struct Isr {
+pub(crate) struct Isr {
     broker: i32,
     api: Api<KafkaPartitions>,
     /// Name of the object that lists the cluster's members. It is small, so dry runs on it cost the least.
@@ -83,14 +83,14 @@ pub struct Isr {
 
 impl Isr {
     /// Creates a writer for this broker's cluster. A watch must keep `objects` up to date.
-    pub fn new(client: Client, place: &BrokerIdentity, objects: Arc<RwLock<Objects>>) -> Isr {
+    pub(crate) fn new(client: Client, place: &BrokerIdentity, objects: Arc<RwLock<Objects>>) -> Isr {
         let api = Api::namespaced(client, &place.namespace);
         let members = members::object_name(&place.cluster);
         Isr { broker: place.broker, api, members, objects, patience: WriteTimeout::new(REQUEST_TIMEOUT) }
     }
 
     /// Writes the changes, and reports their outcomes to `on_outcome` as each object completes.
-    pub async fn change(&self, changes: &[IsrChange], mut on_outcome: OutcomeCallback<'_>) {
+    pub(crate) async fn change(&self, changes: &[IsrChange], mut on_outcome: OutcomeCallback<'_>) {
         // The changes to partitions that are in no known KafkaPartitions object. Such a partition was
         // deleted, or the watch has not delivered its object yet.
         let mut unknown = Vec::new();
@@ -118,7 +118,7 @@ impl Isr {
 
     /// Sends an empty patch as a dry run, and waits for any response or the timeout. It waits for the API
     /// server's queues, admission webhooks and a read from etcd, but it cannot cause a conflict.
-    pub async fn dry_run(&self) {
+    pub(crate) async fn dry_run(&self) {
         let (parameters, patch) = (PatchParams::default().dry_run(), Patch::Merge(json!({})));
         let _ = timeout(DRY_RUN_TIMEOUT, self.api.patch_metadata(&self.members, &parameters, &patch)).await;
     }
@@ -129,7 +129,7 @@ impl Isr {
     ///
     /// # Errors
     /// Tries all objects even if one fails, and returns the last failure.
-    pub async fn change_remote(&self, changes: &[RemoteChange]) -> Result<(), Failure> {
+    pub(crate) async fn change_remote(&self, changes: &[RemoteChange]) -> Result<(), Failure> {
         let mut by_object: BTreeMap<Arc<str>, Vec<RemoteChange>> = BTreeMap::new();
         for change in changes {
             if let Some(object) = self.objects.read().of.get(&change.key) {

@@ -3,7 +3,7 @@
 use serde_json::{Error, error::Category};
 
 /// Returns the kind of error and its position.
-pub fn describe(error: &Error) -> String {
+pub(crate) fn describe(error: &Error) -> String {
     let problem = match error.classify() {
         Category::Io | Category::Syntax => "invalid JSON",
         Category::Eof => "truncated JSON",

@@ -18,7 +18,7 @@ const NAME: &str = "internal-key";
 ///
 /// # Errors
 /// The system's random number generator failed.
-pub fn load_or_generate(dirs: &LogDirs, reached: bool) -> Result<KeyPair, NoKeyPair> {
+pub(crate) fn load_or_generate(dirs: &LogDirs, reached: bool) -> Result<KeyPair, NoKeyPair> {
     let files = || dirs.in_service().map(|dir| dir.path().join(NAME));
     let former = || files().find_map(|file| KeyPair::from_pkcs8(&fs::read(file).ok()?).ok());
     if let Some(former) = (!reached).then(former).flatten() {

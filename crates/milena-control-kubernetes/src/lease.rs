@@ -5,9 +5,9 @@
 //! duration.
 
 mod clock_skew;
-pub mod position;
-pub mod record;
-pub mod snapshots;
+pub(crate) mod position;
+pub(crate) mod record;
+pub(crate) mod snapshots;
 
 use std::{
     collections::BTreeMap,
@@ -89,7 +89,7 @@ fn update(desired: &watch::Sender<DesiredLease>, change: impl FnOnce(&mut Desire
 
 /// A handle for reporting outdated partition states to the operator, through this broker's Lease. A state is
 /// outdated if the API server has an older version of it than this broker's metadata cache.
-pub struct Reporter(watch::Sender<DesiredLease>);
+pub(crate) struct Reporter(watch::Sender<DesiredLease>);
 
 impl Reporter {
     /// Reports the result of comparing the partition states in the API server with this broker's metadata
@@ -98,25 +98,25 @@ impl Reporter {
     ///
     /// The Lease is neither acquired nor renewed before this call, so the operator cannot elect a broker that
     /// has not reported these partitions yet.
-    pub fn compared(&self, older: Offline, restores: u32) {
+    pub(crate) fn compared(&self, older: Offline, restores: u32) {
         update(&self.0, |it| (it.report.older, it.compared) = (older, Some(restores)));
     }
 
     /// Sets the encoded report about restored resources. Call this before [`Reporter::compared`], because the
     /// operator takes a renewal without a report as permission to expire topics.
-    pub fn report_rollback(&self, text: Option<String>) {
+    pub(crate) fn report_rollback(&self, text: Option<String>) {
         update(&self.0, |it| it.report.rollback = text);
     }
 
     /// Updates the Lease's list of topics to delete permanently: removes each topic whose deletion has
     /// completed, which is when `is_leaving` returns false.
-    pub fn forget_deletions(&self, is_leaving: impl Fn(Uuid, Uuid) -> bool) {
+    pub(crate) fn forget_deletions(&self, is_leaving: impl Fn(Uuid, Uuid) -> bool) {
         update(&self.0, |it| it.report.deleted_for_good.0.retain(|topic, uid| is_leaving(*topic, *uid)));
     }
 }
 
 /// A handle to the Lease thread. Dropping it leaves the Lease to expire.
-pub struct Registration {
+pub(crate) struct Registration {
     desired: watch::Sender<DesiredLease>,
     state: watch::Receiver<Registered>,
     position: watch::Receiver<LeasePosition>,
@@ -131,7 +131,7 @@ impl Registration {
     ///
     /// # Errors
     /// The thread cannot be started.
-    pub fn start(
+    pub(crate) fn start(
         api_server: Access,
         life: Incarnation,
         remembered: i32,
@@ -162,73 +162,73 @@ impl Registration {
     }
 
     /// Subscribes to the registration state.
-    pub fn state(&self) -> watch::Receiver<Registered> {
+    pub(crate) fn state(&self) -> watch::Receiver<Registered> {
         self.state.clone()
     }
 
     /// Subscribes to the last write to the Lease that the API server has confirmed.
-    pub fn position(&self) -> watch::Receiver<LeasePosition> {
+    pub(crate) fn position(&self) -> watch::Receiver<LeasePosition> {
         self.position.clone()
     }
 
     /// Returns a handle for reporting, through the Lease, the partitions whose state in the API server is
     /// older than this broker's cached state.
-    pub fn reporter(&self) -> Reporter {
+    pub(crate) fn reporter(&self) -> Reporter {
         Reporter(self.desired.clone())
     }
 
     /// Asks the operator, through the Lease, to move leadership away from this broker.
-    pub fn drain(&self) {
+    pub(crate) fn drain(&self) {
         update(&self.desired, |it| it.report.draining = true);
     }
 
     /// Tells the operator, through the Lease, which partitions this broker cannot lead.
-    pub fn report_offline(&self, offline: Offline) {
+    pub(crate) fn report_offline(&self, offline: Offline) {
         update(&self.desired, |it| it.report.offline = offline);
     }
 
     /// Tells the operator to delete a topic permanently instead of soft-deleting it. `uid` identifies the
     /// deleted KafkaTopic.
-    pub fn request_permanent_deletion(&self, topic: Uuid, uid: Uuid) {
+    pub(crate) fn request_permanent_deletion(&self, topic: Uuid, uid: Uuid) {
         update(&self.desired, |it| _ = it.report.deleted_for_good.0.insert(topic, uid));
     }
 
     /// Sets the number of bytes that newly added replicas still have to copy. It is reported with the next
     /// renewal.
-    pub fn report_bytes_to_send(&self, bytes: u64) {
+    pub(crate) fn report_bytes_to_send(&self, bytes: u64) {
         self.to_send.store(bytes, Ordering::Relaxed);
     }
 
     /// Reports in the Lease the state of this broker's access to object storage.
-    pub fn report_object_storage(&self, state: String, is_startup_blocked: bool) {
+    pub(crate) fn report_object_storage(&self, state: String, is_startup_blocked: bool) {
         update(&self.desired, |it| {
             (it.report.object_storage, it.report.is_startup_blocked) = (Some(state), is_startup_blocked)
         });
     }
 
     /// Reports in the Lease that this broker may hold batches with unchecked timestamps.
-    pub fn report_unchecked_timestamps(&self) {
+    pub(crate) fn report_unchecked_timestamps(&self) {
         update(&self.desired, |it| it.report.features.remove(CHECKED_TIMESTAMPS));
     }
 
     /// Reports this broker's damaged records in the Lease.
-    pub fn report_damage(&self, damage: Option<String>) {
+    pub(crate) fn report_damage(&self, damage: Option<String>) {
         update(&self.desired, |it| it.report.damage = damage);
     }
 
     /// Publishes this broker's ownership tokens in its Lease, where the other brokers read them. The tokens
     /// prove that the cluster owns its prefix in the object storage bucket.
-    pub fn share_owner_tokens(&self, tokens: Vec<Uuid>) {
+    pub(crate) fn share_owner_tokens(&self, tokens: Vec<Uuid>) {
         update(&self.desired, |it| it.report.owner_tokens = tokens);
     }
 
     /// Tells the operator that this broker can lead again.
-    pub fn serve(&self) {
+    pub(crate) fn serve(&self) {
         update(&self.desired, |it| it.report.draining = false);
     }
 
     /// Releases the Lease, and waits until that has succeeded or failed.
-    pub async fn release(&self) {
+    pub(crate) async fn release(&self) {
         update(&self.desired, |it| it.is_stopped = true);
         let mut state = self.state.clone();
         // Wait until the Lease thread exits, which closes this channel.
@@ -580,7 +580,7 @@ async fn until_write_delays_shutdown(reports: &mut watch::Receiver<DesiredLease>
 
 /// Reads the Lease that this broker's previous process left behind. Returns `Some(None)` if there is no
 /// Lease, and `None` if the read fails or times out.
-pub async fn read_previous_lease(client: &Client, place: &BrokerIdentity) -> Option<Option<Lease>> {
+pub(crate) async fn read_previous_lease(client: &Client, place: &BrokerIdentity) -> Option<Option<Lease>> {
     let leases: Api<Lease> = Api::namespaced(client.clone(), &place.namespace);
     read(leases.get_opt(&place.pod)).await.ok()
 }
@@ -594,6 +594,6 @@ fn owner(cluster: &KafkaCluster) -> Result<OwnerReference, Failure> {
 }
 
 /// Returns a `holderIdentity` that is unique to this process.
-pub fn identity(pod: &str) -> String {
+pub(crate) fn identity(pod: &str) -> String {
     format!("{pod}_{}", uuid::Uuid::new_v4())
 }

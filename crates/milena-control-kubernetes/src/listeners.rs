@@ -35,7 +35,7 @@ const MAX_BYTES: u64 = 1024 * 1024;
 const FIRST_LISTENERS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Tracks the listener Secret.
-pub struct Listeners {
+pub(crate) struct Listeners {
     wanted: watch::Sender<WantedListeners>,
     file: PathBuf,
     /// Whether this process has seen the Secret with the listener configuration. If the Secret disappears
@@ -46,7 +46,7 @@ pub struct Listeners {
 
 impl Listeners {
     /// Starts with the listeners that are cached in the given log directory.
-    pub fn remembered(dir: &Path) -> Listeners {
+    pub(crate) fn remembered(dir: &Path) -> Listeners {
         let file = dir.join(FILE);
         let served = read(&file).unwrap_or_else(|error| {
             warn!(path = %file.display(), error, "failed to read the cached listener configuration");
@@ -57,13 +57,13 @@ impl Listeners {
     }
 
     /// Subscribes to the desired listeners.
-    pub fn wanted(&self) -> watch::Receiver<WantedListeners> {
+    pub(crate) fn wanted(&self) -> watch::Receiver<WantedListeners> {
         self.wanted.subscribe()
     }
 
     /// Waits for the API server's first response, and returns the future that keeps watching. The caller must
     /// spawn it.
-    pub async fn start(
+    pub(crate) async fn start(
         mut self,
         client: &Client,
         place: &BrokerIdentity,

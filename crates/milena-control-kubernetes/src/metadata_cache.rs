@@ -85,17 +85,17 @@ pub struct CachedMetadata {
 
 impl CachedMetadata {
     /// Returns the topics that disappeared without a recorded deletion.
-    pub fn missing(&self) -> impl Iterator<Item = &Arc<Topic>> {
+    pub(crate) fn missing(&self) -> impl Iterator<Item = &Arc<Topic>> {
         self.missing.values().map(|missing| &missing.topic)
     }
 
     /// Returns whether a missing topic was soft-deleted.
-    pub fn was_soft_deleted(&self, id: Uuid) -> bool {
+    pub(crate) fn was_soft_deleted(&self, id: Uuid) -> bool {
         self.missing.get(&id).is_some_and(|missing| missing.deleted)
     }
 
     /// Returns the newest state ever seen of a partition.
-    pub fn state(&self, key: &PartitionKey) -> Option<&PartitionState> {
+    pub(crate) fn state(&self, key: &PartitionKey) -> Option<&PartitionState> {
         let missing = || self.missing.get(&key.topic_id).map(|missing| &missing.topic);
         let topic = self.image.topic_by_id(key.topic_id).or_else(missing)?;
         topic.partition(key.partition)
@@ -206,7 +206,7 @@ impl MetadataCache {
     }
 
     /// Returns the broker epoch of the previous incarnation, or 0 if it is unknown.
-    pub fn broker_epoch(&self) -> i32 {
+    pub(crate) fn broker_epoch(&self) -> i32 {
         self.broker_epoch
     }
 
@@ -221,7 +221,7 @@ impl MetadataCache {
     }
 
     /// Returns the partitions that this broker led according to the cache, with their leader epochs.
-    pub fn led(&self) -> BTreeMap<PartitionKey, i32> {
+    pub(crate) fn led(&self) -> BTreeMap<PartitionKey, i32> {
         let topics = self.image.topics.values().chain(self.missing.values().map(|missing| &missing.topic));
         let partitions = topics.flat_map(|topic| {
             (0..topic.partition_count()).filter_map(|partition| {
@@ -235,7 +235,7 @@ impl MetadataCache {
 
     /// Returns a handle to the latest snapshot of the cache. The broker reads the snapshot when the operator
     /// asks for the broker's last known partition states.
-    pub fn shared(&self) -> Arc<ArcSwap<CachedMetadata>> {
+    pub(crate) fn shared(&self) -> Arc<ArcSwap<CachedMetadata>> {
         self.shared.clone()
     }
 
@@ -246,7 +246,7 @@ impl MetadataCache {
 
     /// Returns the partitions for which the API server last sent an older state than the cached state, as
     /// happens after an etcd restore.
-    pub fn older(&self) -> Offline {
+    pub(crate) fn older(&self) -> Offline {
         let key = |(id, index): &(Uuid, usize)| {
             Some(PartitionKey { topic_id: *id, partition: i32::try_from(*index).ok()? })
         };
@@ -255,7 +255,7 @@ impl MetadataCache {
 
     /// Returns a flag that is set while a failed write to the cache files needs a retry. A shutdown must not
     /// be marked as clean while it is set.
-    pub fn behind(&self) -> Arc<AtomicBool> {
+    pub(crate) fn behind(&self) -> Arc<AtomicBool> {
         self.behind.clone()
     }
 

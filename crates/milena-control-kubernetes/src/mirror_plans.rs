@@ -28,7 +28,7 @@ const MAX_BYTES: u64 = 2 * 1024 * 1024;
 /// Reads the mirror plans (the operator's instructions for each KafkaMirror) from the credentials Secret.
 /// Returns `None` if the plans are invalid, or if the Secret was re-created and the operator has not written
 /// them again yet.
-pub fn read(secret: &Secret) -> Option<MirrorPlans> {
+pub(crate) fn read(secret: &Secret) -> Option<MirrorPlans> {
     let text = secret.data.as_ref()?.get(MIRRORS_KEY)?;
     let records = serde_json::from_slice::<MirrorRecords>(&text.0);
     let unreadable = |error: &serde_json::Error| {
@@ -42,7 +42,7 @@ pub fn read(secret: &Secret) -> Option<MirrorPlans> {
 
 /// The operator's instructions for each KafkaMirror (mirror plans) that this broker acts on, and the file
 /// that caches them.
-pub struct MirrorPlanCache {
+pub(crate) struct MirrorPlanCache {
     file: PathBuf,
     published: Arc<MirrorPlans>,
     /// Whether the cache file is out of date, because the last write to it failed.
@@ -51,7 +51,7 @@ pub struct MirrorPlanCache {
 
 impl MirrorPlanCache {
     /// Starts with the mirror plans that are cached in the given log directory.
-    pub fn remembered(dir: &Path) -> MirrorPlanCache {
+    pub(crate) fn remembered(dir: &Path) -> MirrorPlanCache {
         let file = dir.join(FILE);
         let published = read_file(&file).unwrap_or_else(|error| {
             warn!(path = %file.display(), %error, "failed to read the cached mirror plans");
@@ -62,14 +62,14 @@ impl MirrorPlanCache {
 
     /// Returns whether the last write of the cache file failed. The next call to [`MirrorPlanCache::admit`]
     /// retries it.
-    pub fn is_behind(&self) -> bool {
+    pub(crate) fn is_behind(&self) -> bool {
         self.is_behind
     }
 
     /// Saves the image's mirror plans (the operator's instructions for each KafkaMirror) to disk, and returns
     /// the image with the plans that the broker may act on. A mirror keeps its previous plan if the new plan
     /// must not be applied yet. Blocks on disk I/O if the plans changed.
-    pub fn admit(&mut self, image: Arc<ClusterImage>) -> Arc<ClusterImage> {
+    pub(crate) fn admit(&mut self, image: Arc<ClusterImage>) -> Arc<ClusterImage> {
         if !image.from_memory && (self.is_behind || image.mirrors != self.published) {
             let admit = |(name, plan): (&String, &MirrorPlan)| {
                 let before =

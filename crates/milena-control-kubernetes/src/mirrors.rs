@@ -25,7 +25,7 @@ use super::{
 };
 
 /// The KafkaMirrors of one cluster.
-pub struct Mirrors {
+pub(crate) struct Mirrors {
     client: Client,
     /// Builder for raw requests to the KafkaMirror API. A typed `Api<KafkaMirror>` would log a response
     /// that it cannot parse, and a KafkaMirror may contain secrets.
@@ -40,7 +40,7 @@ struct List {
 
 impl Mirrors {
     /// Creates a client for the KafkaMirrors of this broker's cluster.
-    pub fn new(client: Client, place: &BrokerIdentity) -> Mirrors {
+    pub(crate) fn new(client: Client, place: &BrokerIdentity) -> Mirrors {
         let path = Request::new(KafkaMirror::url_path(&(), Some(&place.namespace)));
         Mirrors { client, path, cluster: place.cluster.as_str().into() }
     }
@@ -49,7 +49,7 @@ impl Mirrors {
     ///
     /// # Errors
     /// `NOT_CONTROLLER` or `REQUEST_TIMED_OUT` if the API server does not respond.
-    pub async fn list(&self) -> Result<Vec<KafkaMirror>, Refusal> {
+    pub(crate) async fn list(&self) -> Result<Vec<KafkaMirror>, Refusal> {
         let ours = ListParams::default().fields(&format!("spec.cluster={}", self.cluster));
         let list = || async {
             self.client.request_text(self.path.list(&ours).map_err(kube::Error::BuildRequest)?).await
@@ -72,7 +72,7 @@ impl Mirrors {
     ///
     /// # Errors
     /// `RESOURCE_NOT_FOUND`, a rejection by the API server, or as for [`Mirrors::list`].
-    pub async fn set_serving(
+    pub(crate) async fn set_serving(
         &self,
         name: &str,
         serving: Serving,

@@ -5,26 +5,26 @@ use std::{error::Error, fmt::Write as _, time::Instant};
 
 /// Whether an operation is currently failing, and since when.
 #[derive(Debug, Default)]
-pub struct Outage {
+pub(crate) struct Outage {
     since: Option<Instant>,
 }
 
 impl Outage {
     /// Records a failure. Returns true if it starts an outage.
-    pub fn begins(&mut self) -> bool {
+    pub(crate) fn begins(&mut self) -> bool {
         let first = self.since.is_none();
         self.since.get_or_insert_with(Instant::now);
         first
     }
 
     /// Records a success. Returns the duration of the outage that it ends, if any.
-    pub fn ends(&mut self) -> Option<std::time::Duration> {
+    pub(crate) fn ends(&mut self) -> Option<std::time::Duration> {
         self.since.take().map(|since| since.elapsed())
     }
 }
 
 /// Formats an error with its chain of sources, because an HTTP client's top-level message says little.
-pub fn causes(error: &dyn Error) -> String {
+pub(crate) fn causes(error: &dyn Error) -> String {
     let mut text = error.to_string();
     let mut cause = error.source();
     while let Some(error) = cause {

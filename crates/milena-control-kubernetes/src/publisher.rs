@@ -50,7 +50,7 @@ const BATCH: usize = 1024;
 const CACHE_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// The task that publishes the metadata images of one cluster.
-pub struct ImagePublisher {
+pub(crate) struct ImagePublisher {
     /// Builds images from watch events.
     pub builder: ImageBuilder,
     /// The on-disk cache of the newest metadata.
@@ -91,7 +91,7 @@ pub struct ImagePublisher {
 impl ImagePublisher {
     /// Publishes metadata images forever. The Kubernetes client `client` runs the watches, and `writer` makes
     /// the writes that register this broker as a member of the cluster.
-    pub async fn run(
+    pub(crate) async fn run(
         mut self,
         client: Client,
         writer: Client,
@@ -251,7 +251,7 @@ impl ImagePublisher {
 }
 
 /// Returns whether `broker` hosts a partition that has other replicas.
-pub fn replicates(image: &ClusterImage, broker: i32) -> bool {
+pub(crate) fn replicates(image: &ClusterImage, broker: i32) -> bool {
     let mut states = image.topics.values().flat_map(|topic| topic.partitions.iter().flatten());
     states.any(|state| state.replicas.len() > 1 && state.replicas.contains(&broker))
 }

@@ -20,11 +20,11 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 /// Revisions by topic ID or [`CLUSTER`].
-pub type Revisions = OrdMap<Uuid, Arc<Revision>>;
+pub(crate) type Revisions = OrdMap<Uuid, Arc<Revision>>;
 
 /// The current state of the API server, as far as it affects retention.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Resources {
+pub(crate) struct Resources {
     /// The KafkaCluster and its KafkaTopics.
     pub revisions: Revisions,
     /// The number in the KafkaCluster's `accept-restore` annotation.
@@ -37,7 +37,7 @@ pub struct Resources {
 
 impl Resources {
     /// Adds or updates a resource.
-    pub fn put(&mut self, id: Uuid, name: &str, metadata: &ObjectMeta, config: &Config) {
+    pub(crate) fn put(&mut self, id: Uuid, name: &str, metadata: &ObjectMeta, config: &Config) {
         let mut revision = Revision::default();
         name.clone_into(&mut revision.name);
         revision.uid = metadata.uid.clone().unwrap_or_default();
@@ -49,7 +49,7 @@ impl Resources {
 
 /// The guard's durable state.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct History {
+pub(crate) struct History {
     /// The last seen revisions, including those of topics that have lost their KafkaTopic.
     pub revisions: Revisions,
     /// The restore that awaits acceptance.
@@ -59,7 +59,7 @@ pub struct History {
 /// The state of the latest restore.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-pub struct RestoreState {
+pub(crate) struct RestoreState {
     /// The highest accepted number ever seen.
     accepted: u64,
     declared: Option<String>,
@@ -163,7 +163,7 @@ fn is_changed(key: &str, old: &Config, new: &Config) -> bool {
 }
 
 /// Returns the revisions that differ in `new`, in key order, with `None` for those that it lacks.
-pub fn changes<'a>(
+pub(crate) fn changes<'a>(
     old: &'a Revisions,
     new: &'a Revisions,
 ) -> impl Iterator<Item = (Uuid, Option<&'a Arc<Revision>>)> {
@@ -174,7 +174,7 @@ pub fn changes<'a>(
 }
 
 /// Decides which retention configs a broker applies.
-pub struct RetentionGuard {
+pub(crate) struct RetentionGuard {
     history: History,
     seen: Resources,
     /// The topics in the history that have no KafkaTopic.
@@ -183,7 +183,7 @@ pub struct RetentionGuard {
 
 impl RetentionGuard {
     /// Continues from the history that the previous process saved.
-    pub fn new(history: History) -> RetentionGuard {
+    pub(crate) fn new(history: History) -> RetentionGuard {
         RetentionGuard {
             absent: history.revisions.keys().copied().collect(),
             history,
@@ -192,13 +192,13 @@ impl RetentionGuard {
     }
 
     /// Returns the state to save before the result of [`RetentionGuard::apply`] is acted on.
-    pub fn history(&self) -> &History {
+    pub(crate) fn history(&self) -> &History {
         &self.history
     }
 
     /// Processes a complete view of the resources, and returns whether it has changed. `lost_writes` is true if
     /// the API server went back in time since the last call.
-    pub fn observe(&mut self, resources: &Resources, lost_writes: bool) -> bool {
+    pub(crate) fn observe(&mut self, resources: &Resources, lost_writes: bool) -> bool {
         if !lost_writes && self.seen == *resources {
             return false;
         }
@@ -227,7 +227,7 @@ impl RetentionGuard {
     }
 
     /// Forgets the topics that have neither a KafkaTopic nor data.
-    pub fn forget_topics(&mut self, has_data: impl Fn(Uuid) -> bool) {
+    pub(crate) fn forget_topics(&mut self, has_data: impl Fn(Uuid) -> bool) {
         let gone: Vec<Uuid> = self.absent.iter().copied().filter(|id| !has_data(*id)).collect();
         for id in gone {
             self.absent.remove(&id);
@@ -237,7 +237,7 @@ impl RetentionGuard {
     }
 
     /// Returns `image` with the configs that `broker` must apply.
-    pub fn apply(&self, image: &ClusterImage, broker: i32) -> ClusterImage {
+    pub(crate) fn apply(&self, image: &ClusterImage, broker: i32) -> ClusterImage {
         let mut image = image.clone();
         for (id, kept) in &self.history.restore.kept {
             if *id == CLUSTER {
@@ -255,7 +255,7 @@ impl RetentionGuard {
     }
 
     /// Builds the broker's report. `is_lost` tells whether a topic without a KafkaTopic was never deleted.
-    pub fn report(&self, is_lost: impl Fn(Uuid) -> bool) -> RollbackReport {
+    pub(crate) fn report(&self, is_lost: impl Fn(Uuid) -> bool) -> RollbackReport {
         let History { revisions, restore } = &self.history;
         let mut report = RollbackReport::default();
         for (id, kept) in &restore.kept {

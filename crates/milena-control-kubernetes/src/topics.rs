@@ -32,7 +32,7 @@ const TOPIC_REQUEST_RETRY_DELAY: Duration = Duration::from_millis(250);
 const MAX_CONFLICTS: usize = 8;
 
 /// The KafkaTopics of one cluster.
-pub struct Topics {
+pub(crate) struct Topics {
     api: Api<KafkaTopic>,
     cluster: String,
     /// This broker's pod name, for the `CREATED_BY` annotation.
@@ -43,7 +43,7 @@ pub struct Topics {
 
 impl Topics {
     /// Creates a client for the KafkaTopics of `cluster`. A watch must keep `index` up to date.
-    pub fn new(
+    pub(crate) fn new(
         client: Client,
         namespace: &str,
         cluster: &str,
@@ -61,7 +61,7 @@ impl Topics {
     }
 
     /// Sets the owner reference for new KafkaTopics. They get no owner while `owner` is `None`.
-    pub fn owned_by(self, owner: Owner) -> Topics {
+    pub(crate) fn owned_by(self, owner: Owner) -> Topics {
         Topics { owner, ..self }
     }
 
@@ -70,7 +70,7 @@ impl Topics {
     /// # Errors
     /// `TOPIC_ALREADY_EXISTS`, a rejection by the API server, or `NOT_CONTROLLER` or `REQUEST_TIMED_OUT` if
     /// it does not respond.
-    pub async fn create(&self, topic: &NewTopic) -> Result<Uuid, Refusal> {
+    pub(crate) async fn create(&self, topic: &NewTopic) -> Result<Uuid, Refusal> {
         if let Some(earlier) = &topic.earlier
             && let Some(replaced) = earlier.replaces
         {
@@ -143,7 +143,7 @@ impl Topics {
     ///
     /// # Errors
     /// `INVALID_PARTITIONS` if the topic already has more, otherwise as for [`Topics::create`].
-    pub async fn grow(&self, id: Uuid, count: i32, assignment: &Moves) -> Result<(), Refusal> {
+    pub(crate) async fn grow(&self, id: Uuid, count: i32, assignment: &Moves) -> Result<(), Refusal> {
         self.change(id, |topic| {
             let annotations = partition_requests::growth(topic, count, assignment)?;
             let spec = json!({ "partitions": count });
@@ -156,7 +156,7 @@ impl Topics {
     ///
     /// # Errors
     /// `INVALID_CONFIG`, otherwise as for [`Topics::create`].
-    pub async fn alter(&self, id: Uuid, changes: &ConfigChanges) -> Result<(), Refusal> {
+    pub(crate) async fn alter(&self, id: Uuid, changes: &ConfigChanges) -> Result<(), Refusal> {
         self.change(id, |topic| {
             if topic.annotations().contains_key(ACCEPTED_SPEC) {
                 let message = format!(
@@ -182,7 +182,7 @@ impl Topics {
     ///
     /// # Errors
     /// As [`Topics::create`].
-    pub async fn assign_to_mirror(&self, id: Uuid, mirrored: &Mirrored) -> Result<(), Refusal> {
+    pub(crate) async fn assign_to_mirror(&self, id: Uuid, mirrored: &Mirrored) -> Result<(), Refusal> {
         self.change(id, |_| Ok(Some(Merge::Annotations(json!(mirrored.annotations()))))).await
     }
 
@@ -191,7 +191,12 @@ impl Topics {
     ///
     /// # Errors
     /// As [`Topics::create`].
-    pub async fn reassign(&self, id: Uuid, moves: &Moves, replicas: Option<i32>) -> Result<(), Refusal> {
+    pub(crate) async fn reassign(
+        &self,
+        id: Uuid,
+        moves: &Moves,
+        replicas: Option<i32>,
+    ) -> Result<(), Refusal> {
         self.change(id, |topic| {
             let requested = replicas.or(topic.spec.replicas);
             let annotations = json!(partition_requests::reassignment(topic, moves, requested));
@@ -208,7 +213,7 @@ impl Topics {
     ///
     /// # Errors
     /// A rejection by the API server, or `NOT_CONTROLLER` or `REQUEST_TIMED_OUT` if it does not respond.
-    pub async fn delete(&self, id: Uuid) -> Result<Option<Uuid>, Refusal> {
+    pub(crate) async fn delete(&self, id: Uuid) -> Result<Option<Uuid>, Refusal> {
         let Some((name, entry)) = self.find(id) else { return Ok(None) };
         let deleted = Uuid::parse_str(&entry.uid).ok();
         let uid = Some(entry.uid);

@@ -18,7 +18,7 @@ use tracing::warn;
 /// A KafkaUser with any spec and status.
 #[derive(Clone, Debug, Deserialize, Resource)]
 #[resource(inherit = KafkaUser)]
-pub struct UnparsedUser {
+pub(crate) struct UnparsedUser {
     metadata: ObjectMeta,
     #[serde(default)]
     spec: Value,
@@ -28,7 +28,7 @@ pub struct UnparsedUser {
 
 impl UnparsedUser {
     /// Returns the user. Its status has only the fields that identify the principal.
-    pub fn parse(self) -> KafkaUser {
+    pub(crate) fn parse(self) -> KafkaUser {
         let UnparsedUser { metadata, spec, status } = self;
         let status = KafkaUserStatus {
             cluster: field(&status, "/cluster"),
@@ -45,7 +45,7 @@ impl UnparsedUser {
 }
 
 /// Parses the spec of the KafkaUser `name`.
-pub fn parse_spec(name: &str, spec: &Value) -> KafkaUserSpec {
+pub(crate) fn parse_spec(name: &str, spec: &Value) -> KafkaUserSpec {
     KafkaUserSpec::deserialize(spec).unwrap_or_else(|error| {
         warn!(name, %error, "KafkaUser cannot be deserialized; applying its readable fields and all of its deny rules");
         let acls = match spec.pointer("/authorization/acls") {

@@ -29,7 +29,7 @@ const MIN_USERS_FILE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The path of the cache file.
 #[derive(Clone, Debug)]
-pub struct UserCache(PathBuf);
+pub(crate) struct UserCache(PathBuf);
 
 #[derive(Default, Serialize, Deserialize)]
 struct Content<Spec> {
@@ -40,13 +40,13 @@ struct Content<Spec> {
 
 impl UserCache {
     /// Returns the cache in the given log directory.
-    pub fn of(dir: &Path) -> UserCache {
+    pub(crate) fn of(dir: &Path) -> UserCache {
         UserCache(dir.join(FILE))
     }
 
     /// Returns the image with the cached users added. The image already has the super users. Returns `None` if
     /// authorization is enabled and the cache is unreadable, because the image would lack the deny rules.
-    pub fn add_to(&self, image: &ClusterImage) -> Option<ClusterImage> {
+    pub(crate) fn add_to(&self, image: &ClusterImage) -> Option<ClusterImage> {
         let content = self.read().inspect_err(|error| {
             warn!(path = %self.0.display(), %error, "failed to read the cached users");
         });
@@ -65,7 +65,7 @@ impl UserCache {
     }
 
     /// Updates the file whenever the users change, until the channel closes.
-    pub async fn follow(self, mut images: watch::Receiver<Arc<ClusterImage>>) {
+    pub(crate) async fn follow(self, mut images: watch::Receiver<Arc<ClusterImage>>) {
         let mut kept = Arc::<Users>::default();
         // The channel's initial image is an empty placeholder, which must not replace the file.
         while images.changed().await.is_ok() {

@@ -44,7 +44,7 @@ const MAX_CONFLICTS: u64 = 64;
 const MAX_RETRY_DELAY_MS: u64 = 100;
 
 /// The users of one cluster.
-pub struct Users {
+pub(crate) struct Users {
     users: Api<KafkaUser>,
     clusters: Api<KafkaCluster>,
     secrets: Api<Secret>,
@@ -58,7 +58,7 @@ pub struct Users {
 impl Users {
     /// Creates a client that edits the KafkaUsers of this broker's cluster. It looks up existing users in the
     /// latest metadata image from `images`.
-    pub fn new(
+    pub(crate) fn new(
         client: Client,
         place: &BrokerIdentity,
         images: watch::Receiver<Arc<ClusterImage>>,
@@ -79,7 +79,7 @@ impl Users {
     ///
     /// # Errors
     /// A rejection by the API server, or `NOT_CONTROLLER` or `REQUEST_TIMED_OUT` if it does not respond.
-    pub async fn alter(&self, user: &str, edit: &UserEdit) -> Result<(), Refusal> {
+    pub(crate) async fn alter(&self, user: &str, edit: &UserEdit) -> Result<(), Refusal> {
         let users = self.images.borrow().users.clone();
         let objects: Vec<String> = users.of_user(user).map(|(name, _)| name.to_string()).collect();
         let first = objects.iter().find(|object| !is_user_of_mirror(object, user));
@@ -136,7 +136,7 @@ impl Users {
     ///
     /// # Errors
     /// As [`Users::alter`].
-    pub async fn put(&self, name: &str, spec: Option<KafkaUserSpec>) -> Result<(), Refusal> {
+    pub(crate) async fn put(&self, name: &str, spec: Option<KafkaUserSpec>) -> Result<(), Refusal> {
         let Some(spec) = spec.map(|spec| KafkaUserSpec { cluster: self.cluster.clone(), ..spec }) else {
             let parameters = DeleteParams::default();
             return match with_retries(Retry::Always, || self.users.delete(name, &parameters)).await {
@@ -171,7 +171,11 @@ impl Users {
     ///
     /// # Errors
     /// As [`Users::alter`].
-    pub async fn alter_quotas(&self, entity: QuotaEntity, changes: QuotaChanges) -> Result<(), Refusal> {
+    pub(crate) async fn alter_quotas(
+        &self,
+        entity: QuotaEntity,
+        changes: QuotaChanges,
+    ) -> Result<(), Refusal> {
         let QuotaEntity { user, client } = entity;
         let of_users = match user {
             Some(QuotaSubject::Named(user)) => {
@@ -192,7 +196,7 @@ impl Users {
     ///
     /// # Errors
     /// As [`Users::alter`].
-    pub async fn alter_credentials(&self, user: &str, edit: &CredentialEdit) -> Result<(), Refusal> {
+    pub(crate) async fn alter_credentials(&self, user: &str, edit: &CredentialEdit) -> Result<(), Refusal> {
         let key = entry_key(user).ok_or_else(|| {
             let message = "The user name is too long to be a key in a Secret.";
             Refusal::new(ResponseError::UnacceptableCredential, message)

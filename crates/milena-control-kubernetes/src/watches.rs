@@ -52,7 +52,7 @@ type Events<K> = BoxStream<'static, watcher::Result<Event<Guarded<K>>>>;
 
 /// An event from one of the broker's watches, by the kind of object watched.
 #[derive(Debug)]
-pub enum Change {
+pub(crate) enum Change {
     /// The KafkaCluster.
     Cluster(ObjectChange<KafkaCluster>),
     /// A KafkaTopic.
@@ -69,7 +69,7 @@ pub enum Change {
 
 /// A change of an object, or of the state of its watch.
 #[derive(Debug)]
-pub enum ObjectChange<K> {
+pub(crate) enum ObjectChange<K> {
     /// The object is new, or has changed, or was listed again.
     Applied(Box<K>),
     /// The object with this name was deleted.
@@ -102,7 +102,7 @@ impl<K> ObjectChange<K> {
 ///
 /// `registered` signals when etcd was restored from a backup, and the watches then restart. They cannot
 /// detect a restore themselves, and would keep waiting for resourceVersions that are now far in the future.
-pub fn changes(
+pub(crate) fn changes(
     client: &Client,
     place: &BrokerIdentity,
     registered: tokio::sync::watch::Receiver<Registered>,
@@ -150,7 +150,7 @@ pub fn changes(
 /// The brokers' RBAC Role allows reading some kinds, such as KafkaUsers, only while the cluster uses them.
 /// For such a kind, `needed` says whether the cluster currently uses it. A 403 is expected while `needed` is
 /// false. For all other kinds, pass `None`.
-pub fn watch_objects<K>(
+pub(crate) fn watch_objects<K>(
     client: &Client,
     namespace: &str,
     config: Config,
@@ -171,7 +171,7 @@ where
 }
 
 /// Lists the objects and then watches them, with backoff.
-pub fn events<K>(api: &Api<K>, config: Config) -> BoxStream<'static, watcher::Result<Event<K>>>
+pub(crate) fn events<K>(api: &Api<K>, config: Config) -> BoxStream<'static, watcher::Result<Event<K>>>
 where
     K: Resource + Clone + Debug + DeserializeOwned + Send + 'static,
 {

@@ -119,7 +119,7 @@ fn change_clients(clients: &mut BTreeMap<String, Quotas>, client: &QuotaSubject,
 
 /// Changes the quotas in a KafkaUser's spec: those for `client` if it is given, or else those for the user as
 /// a whole.
-pub fn change_own(spec: &mut KafkaUserSpec, client: Option<&QuotaSubject>, changes: &QuotaChanges) {
+pub(crate) fn change_own(spec: &mut KafkaUserSpec, client: Option<&QuotaSubject>, changes: &QuotaChanges) {
     match client {
         Some(client) => change_clients(&mut spec.quotas_by_client, client, changes),
         None => {

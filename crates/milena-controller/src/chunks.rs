@@ -20,7 +20,7 @@ use crate::{deleted::SoftDeletedTopics, placement::Load};
 /// Partition states are kept only as text and parsed on each access. Parsing takes about a microsecond, and
 /// no memory is spent on parsed copies.
 #[derive(Clone, Debug, Default)]
-pub struct Chunks {
+pub(crate) struct Chunks {
     objects: BTreeMap<u32, KafkaPartitionsSpec>,
     /// The indexes of the KafkaPartitions objects that hold each topic's partitions.
     of_topic: HashMap<Uuid, BTreeSet<u32>>,
@@ -60,7 +60,7 @@ impl Counts {
 
 /// Partition counts of the whole cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Totals {
+pub(crate) struct Totals {
     /// Total number of partitions.
     pub partitions: usize,
     /// Partitions without a leader.
@@ -73,7 +73,7 @@ pub struct Totals {
 
 /// A partition as stored in a KafkaPartitions object.
 #[derive(Clone, Debug)]
-pub struct StoredPartition {
+pub(crate) struct StoredPartition {
     /// Index of the KafkaPartitions object that stores the partition.
     pub chunk: u32,
     /// The partition number.
@@ -85,14 +85,14 @@ pub struct StoredPartition {
 impl Chunks {
     /// Returns the specs of all KafkaPartitions objects, by index.
     #[must_use]
-    pub fn objects(&self) -> &BTreeMap<u32, KafkaPartitionsSpec> {
+    pub(crate) fn objects(&self) -> &BTreeMap<u32, KafkaPartitionsSpec> {
         &self.objects
     }
 
     /// Returns the replica and leader counts of the brokers. A partition that is being reassigned counts with
     /// its target replicas.
     #[must_use]
-    pub fn load(&self) -> &Load {
+    pub(crate) fn load(&self) -> &Load {
         &self.load
     }
 
@@ -108,12 +108,12 @@ impl Chunks {
     }
 
     /// Returns the ids of all topics that have partitions.
-    pub fn topics(&self) -> impl Iterator<Item = Uuid> {
+    pub(crate) fn topics(&self) -> impl Iterator<Item = Uuid> {
         self.of_topic.keys().copied()
     }
 
     /// Replaces or removes a KafkaPartitions object, and returns the ids of the topics that changed.
-    pub fn replace(&mut self, chunk: u32, spec: Option<KafkaPartitionsSpec>) -> BTreeSet<Uuid> {
+    pub(crate) fn replace(&mut self, chunk: u32, spec: Option<KafkaPartitionsSpec>) -> BTreeSet<Uuid> {
         let old = self.objects.remove(&chunk).unwrap_or_default();
         let exists = spec.is_some();
         let new = spec.unwrap_or_default();
@@ -225,7 +225,7 @@ impl Chunks {
 
     /// Returns the partition counts.
     #[must_use]
-    pub fn totals(&self) -> Totals {
+    pub(crate) fn totals(&self) -> Totals {
         self.totals
     }
 
@@ -251,13 +251,13 @@ impl Chunks {
 
     /// Returns the brokers that host a replica, including replicas that are being removed.
     #[must_use]
-    pub fn brokers_in_use(&self) -> BTreeSet<i32> {
+    pub(crate) fn brokers_in_use(&self) -> BTreeSet<i32> {
         self.in_use.0.keys().copied().collect()
     }
 
     /// Returns a broker's replica count, including replicas that are being removed.
     #[must_use]
-    pub fn in_use(&self, broker: i32) -> usize {
+    pub(crate) fn in_use(&self, broker: i32) -> usize {
         self.in_use.0.get(&broker).copied().unwrap_or_default()
     }
 
@@ -268,7 +268,7 @@ impl Chunks {
 
     /// Returns a topic's partitions, in order.
     #[must_use]
-    pub fn partitions(&self, topic: Uuid) -> Vec<StoredPartition> {
+    pub(crate) fn partitions(&self, topic: Uuid) -> Vec<StoredPartition> {
         let mut found = Vec::new();
         for chunk in self.of_topic.get(&topic).into_iter().flatten() {
             let Some(spec) = self.objects.get(chunk) else { continue };
@@ -290,21 +290,21 @@ impl Chunks {
     }
 
     /// Returns the indexes of the KafkaPartitions objects that hold a topic's partitions.
-    pub fn chunks_of(&self, topic: Uuid) -> impl Iterator<Item = u32> {
+    pub(crate) fn chunks_of(&self, topic: Uuid) -> impl Iterator<Item = u32> {
         self.of_topic.get(&topic).into_iter().flatten().copied()
     }
 }
 
 /// Assigns new partitions to KafkaPartitions objects, taking pending writes into account.
 #[derive(Clone, Debug, Default)]
-pub struct ChunkAllocator {
+pub(crate) struct ChunkAllocator {
     used: BTreeMap<u32, usize>,
 }
 
 impl ChunkAllocator {
     /// Creates an allocator from the current contents of the KafkaPartitions objects.
     #[must_use]
-    pub fn new(chunks: &Chunks) -> Self {
+    pub(crate) fn new(chunks: &Chunks) -> Self {
         let mut used: BTreeMap<u32, usize> =
             chunks.objects.iter().map(|(chunk, spec)| (*chunk, spec.partitions.len())).collect();
         for (chunk, more) in chunks.deleted.room() {
@@ -324,7 +324,7 @@ impl ChunkAllocator {
     /// Each further run goes into the first object that can hold all of it, but never into an earlier object
     /// than the previous new run. Writing the objects in ascending order therefore stores a new topic's
     /// partitions in order.
-    pub fn assign(&mut self, new: Range<i32>, last: Option<(u32, usize)>) -> Vec<(u32, Range<i32>)> {
+    pub(crate) fn assign(&mut self, new: Range<i32>, last: Option<(u32, usize)>) -> Vec<(u32, Range<i32>)> {
         let mut runs = Vec::new();
         let mut next = new.start;
         if let Some((chunk, length)) = last {
@@ -343,7 +343,7 @@ impl ChunkAllocator {
 
     /// Assigns all partitions of a new topic to one KafkaPartitions object, so that no broker sees only some
     /// of them. Returns `None` if they do not fit in one object.
-    pub fn assign_together(&mut self, new: Range<i32>) -> Option<Vec<(u32, Range<i32>)>> {
+    pub(crate) fn assign_together(&mut self, new: Range<i32>) -> Option<Vec<(u32, Range<i32>)>> {
         (new.len() <= MAX_PARTITIONS_PER_OBJECT).then(|| {
             let (mut runs, mut next) = (Vec::new(), new.start);
             self.place_run(self.first_with(0, new.len()), new.len(), &mut next, new.end, &mut runs);

@@ -437,7 +437,8 @@ impl Controller {
 
     /// Returns the states of a topic's partitions, in order. Used in standalone mode.
     #[must_use]
-    pub fn partitions(&self, topic: Uuid) -> Vec<(i32, PartitionState)> {
+    #[cfg(test)]
+    pub(crate) fn partitions(&self, topic: Uuid) -> Vec<(i32, PartitionState)> {
         let found = self.inputs.chunks.partitions(topic).into_iter();
         found.filter_map(|found| Some((found.partition, found.state?))).collect()
     }

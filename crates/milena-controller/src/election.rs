@@ -7,7 +7,7 @@ use crate::broker::{Broker, Brokers, Liveness};
 
 /// The reason for a change of a partition's state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ElectionReason {
+pub(crate) enum ElectionReason {
     /// An ISR or ELR member replaces a leader that is unavailable or is handing over leadership.
     Elected,
     /// A preferred leader election made the first replica the leader.
@@ -31,7 +31,7 @@ pub enum ElectionReason {
 
 /// The inputs of an election.
 #[derive(Clone, Copy, Debug)]
-pub struct Election<'a> {
+pub(crate) struct Election<'a> {
     /// The partition.
     pub key: PartitionKey,
     /// The partition's current state.
@@ -46,7 +46,7 @@ pub struct Election<'a> {
 impl Election<'_> {
     /// Returns the next state and the reason for it, or `None` if no change is needed or possible.
     #[must_use]
-    pub fn decide(&self) -> Option<(PartitionState, ElectionReason)> {
+    pub(crate) fn decide(&self) -> Option<(PartitionState, ElectionReason)> {
         let Some(leader) = self.state.leader else { return self.successor() };
         let member = self.state.isr.iter().find(|member| member.broker == leader)?;
         match self.brokers.get(&leader) {
@@ -109,7 +109,7 @@ impl Election<'_> {
     ///
     /// This compares no logs, so leave unclean elections to a [`Controller`](crate::Controller).
     #[must_use]
-    pub fn hold(&self, kind: ElectionType) -> Option<(PartitionState, ElectionReason)> {
+    pub(crate) fn hold(&self, kind: ElectionType) -> Option<(PartitionState, ElectionReason)> {
         match kind {
             ElectionType::Preferred => self.preferred(),
             ElectionType::Unclean if self.state.leader.is_some() => None,
@@ -186,7 +186,7 @@ impl Election<'_> {
 
 /// Returns a message that explains why a partition has no leader and what to do.
 #[must_use]
-pub fn explain(key: PartitionKey, state: &PartitionState, brokers: &Brokers) -> String {
+pub(crate) fn explain(key: PartitionKey, state: &PartitionState, brokers: &Brokers) -> String {
     let mut reasons = Vec::new();
     if state.is_unproven() {
         let ids: Vec<String> = state.replicas.iter().map(ToString::to_string).collect();

@@ -13,7 +13,7 @@
 //! Everything here is deterministic, and nothing here writes. The `placer` module decides when to ask, and
 //! carries out the result.
 
-mod assign;
+pub(crate) mod assign;
 mod batches;
 mod counts;
 mod goals;
@@ -25,9 +25,8 @@ mod search;
 mod shares;
 mod steps;
 
-pub use assign::TooFew;
 pub(crate) use batches::Batches;
-pub use counts::{Load, Share};
+pub(crate) use counts::Load;
 pub(crate) use imbalance::{Imbalance, PERCENT, Resource, Tolerance};
 pub(crate) use load_moves::{Candidate, SelectedMove};
 pub(crate) use model::{Availability, BrokerLoad, Mobility, Model, Partition, Space, signed};

@@ -15,7 +15,7 @@ const PORTS: std::ops::RangeInclusive<u16> = 1024..=64_000;
 const RESERVED_NAMES: [&str; 3] = ["bootstrap", "broker", "zookeeper"];
 
 /// A listener of the source cluster.
-pub struct Listener<'a> {
+pub(crate) struct Listener<'a> {
     /// The input field that defines the listener.
     pub field: Field<'a>,
     pub name: String,
@@ -30,14 +30,14 @@ pub struct Listener<'a> {
 
 impl Listener<'_> {
     /// Returns the authentication type, if any.
-    pub fn login(&self) -> Option<&str> {
+    pub(crate) fn login(&self) -> Option<&str> {
         self.authentication.get("type")?.as_str()
     }
 }
 
 /// Builds `spec.listeners`. If no listener can be converted, returns a SCRAM listener, because omitting the
 /// field would allow unauthenticated access.
-pub fn convert(listeners: &[Listener<'_>], all: Field<'_>) -> Vec<Value> {
+pub(crate) fn convert(listeners: &[Listener<'_>], all: Field<'_>) -> Vec<Value> {
     let listeners: Vec<_> = listeners.iter().filter(|listener| !listener.field.is_left_out()).collect();
     if listeners.is_empty() {
         all.remark(
@@ -89,7 +89,7 @@ pub fn convert(listeners: &[Listener<'_>], all: Field<'_>) -> Vec<Value> {
 }
 
 /// Builds an OAuth `authentication` value, or returns the reason it is unsupported.
-pub fn oauth(
+pub(crate) fn oauth(
     issuer: Option<&str>,
     keys: Option<&str>,
     claim: Option<&str>,
@@ -116,5 +116,5 @@ pub fn oauth(
 }
 
 /// The warning for the user when a converted OAuth listener previously accepted tokens for any audience.
-pub const ANY_AUDIENCE: &str =
+pub(crate) const ANY_AUDIENCE: &str =
     "tokens with an aud claim are accepted only if it includes authentication.audience";

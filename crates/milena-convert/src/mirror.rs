@@ -12,8 +12,8 @@ use crate::{
 };
 
 /// Default name of the mirror's user and its Secret, if the input has no suitable user.
-pub const DEFAULT_MIRROR_USER: &str = "milena-mirror";
-pub const ACL_HINT: &str = "docs/reference/mirrors.md lists the required ACLs";
+pub(crate) const DEFAULT_MIRROR_USER: &str = "milena-mirror";
+pub(crate) const ACL_HINT: &str = "docs/reference/mirrors.md lists the required ACLs";
 const MECHANISMS: &[&str] = &["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER"];
 const PROTOCOLS: &[&str] = &["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"];
 /// Pairs of interchangeable key names in a Secret: a mirror accepts the value under either name.
@@ -71,7 +71,7 @@ const CLIENT_SETTINGS: &[(&str, Destination)] = &[
 
 /// The connection config for a mirror's source cluster.
 #[derive(Default)]
-pub struct Source {
+pub(crate) struct Source {
     pub address: String,
     pub config: BTreeMap<String, String>,
     /// Names of existing Secrets that hold the mirror's credentials and certificates. If several have the
@@ -83,7 +83,7 @@ pub struct Source {
 
 impl Source {
     /// Sets `security.protocol` and `sasl.mechanism`.
-    pub fn set_protocol(&mut self, tls: bool, mechanism: Option<&str>) {
+    pub(crate) fn set_protocol(&mut self, tls: bool, mechanism: Option<&str>) {
         let protocol = match (tls, mechanism) {
             (false, None) => return,
             (true, None) => "SSL",
@@ -100,7 +100,7 @@ impl Source {
     /// If the Secret is among the resources being converted, copies the value into the Secret generated for
     /// the mirror. Otherwise references the existing Secret, and warns the user if a mirror does not read a
     /// key of that name.
-    pub fn take_key(
+    pub(crate) fn take_key(
         &mut self,
         secrets: &Secrets<'_>,
         (namespace, name, key): SecretKey<'_>,
@@ -127,7 +127,11 @@ impl Source {
 
     /// Copies the connection-related entries of a Kafka client config to the mirror's config or Secret, and
     /// reports the other entries as left out.
-    pub fn take_client_settings(&mut self, settings: &[(&str, Field<'_>)], read_file: Option<ReadFile>) {
+    pub(crate) fn take_client_settings(
+        &mut self,
+        settings: &[(&str, Field<'_>)],
+        read_file: Option<ReadFile>,
+    ) {
         for (name, field) in settings {
             match place(name) {
                 Some(place) => self.put(name, *field, place, read_file),
@@ -170,14 +174,14 @@ impl Source {
     }
 
     /// Adds a sensitive config entry to the mirror's Secret.
-    pub fn add_property(&mut self, name: &str, value: &str) {
+    pub(crate) fn add_property(&mut self, name: &str, value: &str) {
         let line = format!("{name}={}\n", value.replace('\\', "\\\\").replace('\n', "\\n"));
         self.own.entry("client.properties".to_owned()).or_default().extend(line.into_bytes());
     }
 }
 
 /// A Secret's namespace and name, and one of its keys.
-pub type SecretKey<'a> = (Option<&'a str>, &'a str, &'a str);
+pub(crate) type SecretKey<'a> = (Option<&'a str>, &'a str, &'a str);
 
 fn place(name: &str) -> Option<Destination> {
     let found = CLIENT_SETTINGS.iter().find(|(names, _)| names.split(' ').any(|known| known == name));
@@ -185,7 +189,7 @@ fn place(name: &str) -> Option<Destination> {
 }
 
 /// Returns whether a client config key is about connecting to the cluster.
-pub fn is_client_setting(name: &str) -> bool {
+pub(crate) fn is_client_setting(name: &str) -> bool {
     place(name).is_some() || name.starts_with("ssl.")
 }
 

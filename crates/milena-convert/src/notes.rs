@@ -83,7 +83,7 @@ const REASONS: &[(&str, &str)] = &[
 ];
 
 /// Returns the notes about a document's dropped or changed fields, sorted by line.
-pub fn of(document: &Document<'_>) -> Vec<Note> {
+pub(crate) fn of(document: &Document<'_>) -> Vec<Note> {
     let mut notes = Vec::new();
     let name = match (document.is_properties, &document.root.content) {
         (false, Content::Map(_)) => {

@@ -9,7 +9,7 @@ const MAX_PATTERNS: usize = 100;
 const MAX_NESTING: usize = 8;
 
 /// Converts an include list and an exclude list to patterns. Returns `None` if they match every name.
-pub fn convert(taken: Field<'_>, left_out: Field<'_>) -> Option<Vec<String>> {
+pub(crate) fn convert(taken: Field<'_>, left_out: Field<'_>) -> Option<Vec<String>> {
     let mut patterns = if taken.is_given() { of_list(taken) } else { vec!["*".to_owned()] };
     let exceptions = of_list(left_out);
     // Add the exclusions only if something is included. A mirror reads a list with only exclusions as "all

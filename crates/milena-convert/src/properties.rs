@@ -10,9 +10,9 @@ use milena_crds::configs::broker_setting;
 
 use crate::{Conversion, read::Document, tree::Field};
 
-pub const CONNECT_NOT_NEEDED: &str =
+pub(crate) const CONNECT_NOT_NEEDED: &str =
     "not needed: a mirror runs inside the brokers and syncs topics, configs, ACLs and offsets";
-pub const TOPIC_NAMES_KEPT: &str =
+pub(crate) const TOPIC_NAMES_KEPT: &str =
     "topics keep their names and offsets; names are not prefixed with the cluster alias";
 /// Config keys that Milena does not support, but that identify a properties file as a broker's.
 const BROKER_ONLY_KEYS: &[&str] =
@@ -21,7 +21,7 @@ const BROKER_ONLY_KEYS: &[&str] =
 const SAMPLE_LOG_DIRS: &[&str] = &["/tmp/kafka-logs", "/tmp/kraft-broker-logs", "/tmp/kraft-combined-logs"];
 
 /// Converts all properties files. All broker files are assumed to belong to one cluster.
-pub fn convert<'a>(conversion: &mut Conversion<'a>, documents: &[&'a Document<'_>]) {
+pub(crate) fn convert<'a>(conversion: &mut Conversion<'a>, documents: &[&'a Document<'_>]) {
     let mut brokers = Vec::new();
     for document in documents {
         let file = document.field();

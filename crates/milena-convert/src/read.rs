@@ -14,20 +14,20 @@ use crate::{
 };
 
 /// One resource of a YAML file, or a whole properties file.
-pub struct Document<'a> {
+pub(crate) struct Document<'a> {
     pub file: &'a str,
     pub is_properties: bool,
     pub root: Node,
 }
 
 impl Document<'_> {
-    pub fn field(&self) -> Field<'_> {
+    pub(crate) fn field(&self) -> Field<'_> {
         Field::of(&self.root)
     }
 }
 
 /// Parses a file into documents.
-pub fn documents(input: &Input) -> Result<Vec<Document<'_>>, Unreadable> {
+pub(crate) fn documents(input: &Input) -> Result<Vec<Document<'_>>, Unreadable> {
     let file = input.name.as_str();
     let unreadable = |(line, why)| Unreadable(format!("{file}:{line}: {why}"));
     let source = milena_text::decode(&input.bytes);

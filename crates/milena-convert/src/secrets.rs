@@ -13,23 +13,23 @@ use crate::{
     tree::Field,
 };
 
-pub type Data = BTreeMap<String, Vec<u8>>;
+pub(crate) type Data = BTreeMap<String, Vec<u8>>;
 
 /// A Secret from the input.
-pub struct InputSecret<'a> {
+pub(crate) struct InputSecret<'a> {
     pub field: Field<'a>,
     pub namespace: Option<&'a str>,
     pub data: Data,
 }
 
 #[derive(Default)]
-pub struct Secrets<'a> {
+pub(crate) struct Secrets<'a> {
     given: BTreeMap<&'a str, Vec<InputSecret<'a>>>,
     printed: BTreeMap<(Option<&'a str>, String), Value>,
 }
 
 impl<'a> Secrets<'a> {
-    pub fn add(&mut self, field: Field<'a>, name: &'a str, namespace: Option<&'a str>) {
+    pub(crate) fn add(&mut self, field: Field<'a>, name: &'a str, namespace: Option<&'a str>) {
         let mut data = Data::new();
         for (key, value) in field.get("data").entries() {
             let letters: String = value.peek().unwrap_or_default().split_ascii_whitespace().collect();
@@ -48,7 +48,12 @@ impl<'a> Secrets<'a> {
 
     /// Returns the named Secret if it has these keys, and marks it as used. A missing namespace matches any
     /// namespace, because files often omit it.
-    pub fn take(&self, namespace: Option<&str>, name: &str, keys: &[&str]) -> Option<&InputSecret<'a>> {
+    pub(crate) fn take(
+        &self,
+        namespace: Option<&str>,
+        name: &str,
+        keys: &[&str],
+    ) -> Option<&InputSecret<'a>> {
         let is_there =
             |given: &&InputSecret<'_>| given.namespace.zip(namespace).is_none_or(|(one, other)| one == other);
         let found = self.given.get(name)?.iter().find(is_there)?;
@@ -58,12 +63,12 @@ impl<'a> Secrets<'a> {
             .inspect(|found| found.field.take())
     }
 
-    pub fn all(&self) -> impl Iterator<Item = &InputSecret<'a>> {
+    pub(crate) fn all(&self) -> impl Iterator<Item = &InputSecret<'a>> {
         self.given.values().flatten()
     }
 
     /// Outputs a copy of some keys of a Strimzi Secret, if it is in the input. Returns the name of the copy.
-    pub fn copy(
+    pub(crate) fn copy(
         &mut self,
         from: Option<&str>,
         name: &str,
@@ -80,7 +85,7 @@ impl<'a> Secrets<'a> {
     /// Copies a user-managed Secret from the input to the output, with the same name and data. The output
     /// must include the Secret because in standalone mode there is no Kubernetes API to read it from. Returns
     /// false if the Secret is not in the input.
-    pub fn keep(&mut self, from: Option<&str>, name: &str, to: Option<&'a str>) -> bool {
+    pub(crate) fn keep(&mut self, from: Option<&str>, name: &str, to: Option<&'a str>) -> bool {
         let Some(given) = self.take(from, name, &[]) else { return false };
         let (data, kind) = (given.data.clone(), given.field.get("type").peek());
         set(Some(self.print(to, name, data)), "type", json!(kind));
@@ -88,7 +93,7 @@ impl<'a> Secrets<'a> {
     }
 
     /// Adds a Secret to the output, or adds keys to a Secret that is already there.
-    pub fn print(&mut self, namespace: Option<&'a str>, name: &str, data: Data) -> &mut Value {
+    pub(crate) fn print(&mut self, namespace: Option<&'a str>, name: &str, data: Data) -> &mut Value {
         let secret = self.printed.entry((namespace, name.to_owned())).or_insert_with(|| {
             let metadata = compact(json!({ "name": name, "namespace": namespace }));
             json!({ "apiVersion": "v1", "kind": "Secret", "metadata": metadata, "data": {} })
@@ -100,7 +105,7 @@ impl<'a> Secrets<'a> {
     }
 
     /// Returns the output Secrets, and reports unused input Secrets as dropped.
-    pub fn finish(self) -> Vec<Value> {
+    pub(crate) fn finish(self) -> Vec<Value> {
         for given in self.all().filter(|given| !given.field.is_taken()) {
             given.field.leave_out("not used by any converted resource");
         }
@@ -110,7 +115,7 @@ impl<'a> Secrets<'a> {
 
 /// Converts a PKCS #1 RSA key, which Strimzi has written for years, to PKCS #8, the only format that Milena
 /// accepts for a CA. Other input is returned unchanged.
-pub fn as_pkcs8(pem: &[u8]) -> Vec<u8> {
+pub(crate) fn as_pkcs8(pem: &[u8]) -> Vec<u8> {
     /// The DER fields that start a PKCS #8 key: version 0 and the algorithm rsaEncryption (RFC 5208).
     const HEAD: &[u8] = b"\x02\x01\x00\x30\x0d\x06\x09\x2a\x86\x48\x86\xf7\x0d\x01\x01\x01\x05\x00";
     // RSA keys are between 256 and 65,535 bytes long, so a DER length always takes two bytes.

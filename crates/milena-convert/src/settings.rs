@@ -11,13 +11,13 @@ use crate::tree::Field;
 
 /// The lookup and validation functions for one kind of config.
 #[derive(Clone, Copy)]
-pub struct Table {
+pub(crate) struct Table {
     find: fn(&str) -> Option<&'static Setting>,
     check: fn(&str, &str) -> Result<(), SettingError>,
 }
 
-pub const BROKERS: Table = Table { find: broker_setting, check: check_broker };
-pub const TOPICS: Table = Table { find: topic_setting, check: check_topic };
+pub(crate) const BROKERS: Table = Table { find: broker_setting, check: check_broker };
+pub(crate) const TOPICS: Table = Table { find: topic_setting, check: check_topic };
 
 /// Config keys of older Kafka versions, and their replacements.
 const RENAMED: &[(&str, &[&str])] = &[
@@ -54,7 +54,7 @@ const LEFT_OUT: &[(&str, &str)] = &[
 ];
 
 /// Builds `spec.config` from the entries that can be converted.
-pub fn convert(fields: Vec<(&str, Field<'_>)>, table: Table) -> Value {
+pub(crate) fn convert(fields: Vec<(&str, Field<'_>)>, table: Table) -> Value {
     let mut config = Map::new();
     for (name, field) in &fields {
         let Some(value) = field.setting() else { continue };

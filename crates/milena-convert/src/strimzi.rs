@@ -21,7 +21,7 @@ use crate::{
     tree::Field,
 };
 
-pub use brokers::GUESSED_SIZE;
+pub(crate) use brokers::GUESSED_SIZE;
 
 const KINDS: &[&str] = &[
     "Kafka",
@@ -76,7 +76,7 @@ const TRACKING_PREFIXES: &[&str] = &[
 ];
 
 /// A Strimzi resource.
-pub struct Object<'a> {
+pub(crate) struct Object<'a> {
     field: Field<'a>,
     kind: &'a str,
     name: &'a str,
@@ -134,7 +134,10 @@ impl<'a> Object<'a> {
 }
 
 /// Converts the resources of all files.
-pub fn convert<'a>(conversion: &mut Conversion<'a>, documents: &[Field<'a>]) -> Result<(), Unreadable> {
+pub(crate) fn convert<'a>(
+    conversion: &mut Conversion<'a>,
+    documents: &[Field<'a>],
+) -> Result<(), Unreadable> {
     let objects = collect_resources(conversion, documents);
     let of_kind = |kind: &str| objects.iter().filter(|object| object.kind == kind).collect::<Vec<_>>();
     let kafkas = of_kind("Kafka");

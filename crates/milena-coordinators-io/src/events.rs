@@ -6,7 +6,7 @@ use tracing::info;
 use super::{GroupCoordinator, shard::Shard};
 
 /// Handles the events of one state machine call.
-pub fn act_on(shard: &Shard<GroupCoordinator>, events: Vec<Event>) {
+pub(crate) fn act_on(shard: &Shard<GroupCoordinator>, events: Vec<Event>) {
     for event in events {
         match event {
             Event::Work(work) => shard.work(|| work.run(), Coordinator::work_done),

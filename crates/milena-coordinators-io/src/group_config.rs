@@ -9,7 +9,7 @@ use milena_coordinators::groups::{
 use milena_crds::configs;
 
 /// Returns the group coordinator's config.
-pub fn of(config: &BrokerConfig) -> Config {
+pub(crate) fn of(config: &BrokerConfig) -> Config {
     Config {
         min_session_timeout_ms: int(config.group_min_session_timeout_ms),
         max_session_timeout_ms: int(config.group_max_session_timeout_ms),

@@ -11,7 +11,8 @@ use std::{
 use kafka_protocol::ResponseError;
 use milena_coordinators::transactions::{Marker, Producer};
 use milena_crds::partition::PartitionKey;
-use milena_replicas::{Doubt, OpenTransaction, Partition, View, stalls::aside};
+use milena_isolation::aside;
+use milena_replicas::{Doubt, OpenTransaction, Partition, View};
 use tokio::{
     sync::{Notify, watch},
     time::{sleep, timeout},

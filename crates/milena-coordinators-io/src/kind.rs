@@ -12,8 +12,8 @@ use milena_node::memory::ClientState;
 use tokio::sync::{oneshot, watch};
 
 use super::{
-    Coordinators, GroupCoordinator, Shards, ShareCoordinator, TransactionCoordinator, group_config, events,
-    follow, shard::Shard,
+    Coordinators, GroupCoordinator, Shards, ShareCoordinator, TransactionCoordinator, events, follow,
+    group_config, shard::Shard,
 };
 
 /// All kinds of coordinators. This table drives FindCoordinator, loading, and the reporting of unreadable

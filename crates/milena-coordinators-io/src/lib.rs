@@ -54,7 +54,7 @@ pub use group_lag::handle_lag_request;
 pub use hanging::{check_open_transactions, describe_hanging};
 pub use kind::{HostedMachine, KINDS, unreadable};
 pub use lag_metrics::{Lags, log_ends};
-pub use lifecycle::follow;
+pub(crate) use lifecycle::follow;
 pub use markers::{Codes, write_all as write_markers, write_coordinator_markers, write_repeated_markers};
 pub use membership::{Membership, join};
 pub use mirrored::PartitionRelay;
@@ -208,7 +208,7 @@ impl<M: HostedMachine> Shards<M> {
     ///
     /// # Errors
     /// As [`Shards::ask`].
-    pub async fn ask_at(
+    pub(crate) async fn ask_at(
         &self,
         index: i32,
         action: impl FnOnce(&mut M, M::Token, i64, &mut EffectsOf<M>),

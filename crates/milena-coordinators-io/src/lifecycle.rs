@@ -21,7 +21,10 @@ const MIN_RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Runs a coordinator for each internal partition that this broker leads. At shutdown, closes them and fails
 /// waiting requests.
-pub async fn follow<M: HostedMachine>(coordinators: Arc<Coordinators>, mut stop: watch::Receiver<bool>) {
+pub(crate) async fn follow<M: HostedMachine>(
+    coordinators: Arc<Coordinators>,
+    mut stop: watch::Receiver<bool>,
+) {
     let mut follower = Follower::new(&coordinators);
     let mut changes = coordinators.node.view_changes();
     loop {

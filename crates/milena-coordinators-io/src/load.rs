@@ -20,7 +20,7 @@ const MAX_DECOMPRESSED_BYTES: usize = 64 * 1024 * 1024;
 ///
 /// # Errors
 /// The log cannot be read.
-pub async fn load<M: HostedMachine>(
+pub(crate) async fn load<M: HostedMachine>(
     shard: &Shard<M>,
     config: Arc<M::Config>,
 ) -> Result<Option<(M, EffectsOf<M>)>, String> {

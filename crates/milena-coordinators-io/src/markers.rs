@@ -66,7 +66,7 @@ struct SendResult {
 type InFlightMarkers = HashMap<i32, HashMap<Arc<str>, PendingMarkers>>;
 
 /// Sends a transaction coordinator's markers while it is active, batching all pending markers per leader.
-pub async fn send(coordinators: Arc<Coordinators>, shard: Arc<Shard<TransactionCoordinator>>) {
+pub(crate) async fn send(coordinators: Arc<Coordinators>, shard: Arc<Shard<TransactionCoordinator>>) {
     let mut views = coordinators.node.view_changes();
     let mut owed = InFlightMarkers::new();
     let mut in_flight = FuturesUnordered::new();

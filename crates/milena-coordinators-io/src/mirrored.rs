@@ -23,7 +23,7 @@ pub trait PartitionRelay: Send + Sync {
 /// Waits until the commit or abort marker of the producer's transaction has been mirrored from the source
 /// cluster and is below the local high watermark. Returns false if the partition stops being mirrored, in
 /// which case the caller must write the marker.
-pub async fn wait_for_source_marker(partition: &Partition, producer: Producer) -> bool {
+pub(crate) async fn wait_for_source_marker(partition: &Partition, producer: Producer) -> bool {
     let mut marked_before = None;
     while partition.state().mirror.is_some() {
         let closed_end = || {

@@ -51,7 +51,7 @@ pub(super) struct Query {
 }
 
 impl Query {
-    pub fn new(partition: &Partition, open: &OpenTransaction) -> Query {
+    pub(crate) fn new(partition: &Partition, open: &OpenTransaction) -> Query {
         Query {
             topic: partition.topic.to_string(),
             index: partition.index,
@@ -64,7 +64,7 @@ impl Query {
     }
 
     /// Reports a transaction that a recovery has aborted. The verdict is `Unavailable` until that is logged.
-    pub fn aborted(partition: &Partition, producer: Producer) -> Query {
+    pub(crate) fn aborted(partition: &Partition, producer: Producer) -> Query {
         Query {
             topic: partition.topic.to_string(),
             index: partition.index,

@@ -15,8 +15,9 @@ use futures::future::join_all;
 use milena_control::private_file;
 use milena_coordinators::share_state::SharePartitionKey;
 use milena_crds::{names::SHARE_STATE_TOPIC, partition::PartitionKey};
+use milena_isolation::aside;
 use milena_node::node::Node;
-use milena_replicas::{Partition, clock::now_ms, stalls::aside};
+use milena_replicas::{Partition, clock::now_ms};
 use milena_storage::StateFile;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -59,7 +60,7 @@ pub(super) struct RewindProgress(Mutex<Option<Arc<Rewinds>>>);
 
 impl Coordinators {
     /// Waits until a share partition's stored state has no deliveries of records that `replica` has lost.
-    pub async fn wait_for_rewind(&self, key: &SharePartitionKey, replica: &Partition) {
+    pub(crate) async fn wait_for_rewind(&self, key: &SharePartitionKey, replica: &Partition) {
         loop {
             let id =
                 self.share_state.index(&key.coordinator_key()).map(|it| (SHARE_STATE_TOPIC.to_owned(), it));

@@ -67,7 +67,7 @@ struct Appended {
 
 impl<M: HostedMachine> Shard<M> {
     /// Creates the coordinator of a partition, not loaded yet.
-    pub fn new(partition: Arc<Partition>, leader_epoch: i32) -> Arc<Shard<M>> {
+    pub(crate) fn new(partition: Arc<Partition>, leader_epoch: i32) -> Arc<Shard<M>> {
         Arc::new_cyclic(|me| Shard {
             partition,
             leader_epoch,
@@ -81,7 +81,7 @@ impl<M: HostedMachine> Shard<M> {
     }
 
     /// Runs `work` on a blocking thread and passes its result to the state machine through `done`.
-    pub fn work<T: Send + 'static>(
+    pub(crate) fn work<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
         done: impl FnOnce(&mut M, T, i64, &mut EffectsOf<M>) + Send + 'static,
@@ -97,7 +97,7 @@ impl<M: HostedMachine> Shard<M> {
     }
 
     /// Starts serving. Returns false if the coordinator was closed while it was loading.
-    pub fn activate(&self, machine: M, effects: EffectsOf<M>) -> bool {
+    pub(crate) fn activate(&self, machine: M, effects: EffectsOf<M>) -> bool {
         let mut state = self.state.lock();
         if !matches!(*state, State::Loading) {
             return false;
@@ -118,33 +118,33 @@ impl<M: HostedMachine> Shard<M> {
     }
 
     /// Notes that loading failed because the coordinator's log cannot be read.
-    pub fn mark_unreadable(&self) {
+    pub(crate) fn mark_unreadable(&self) {
         self.unreadable.store(true, Ordering::Relaxed);
     }
 
     /// Returns whether the last attempt to read the log failed.
-    pub fn is_unreadable(&self) -> bool {
+    pub(crate) fn is_unreadable(&self) -> bool {
         self.unreadable.load(Ordering::Relaxed)
     }
 
     /// Returns whether the coordinator is loaded and serving.
-    pub fn is_loaded(&self) -> bool {
+    pub(crate) fn is_loaded(&self) -> bool {
         matches!(*self.state.lock(), State::Active(_))
     }
 
     /// Returns whether the coordinator has stopped permanently.
-    pub fn is_closed(&self) -> bool {
+    pub(crate) fn is_closed(&self) -> bool {
         matches!(*self.state.lock(), State::Closed)
     }
 
     /// Returns whether this broker still leads the partition in this coordinator's leader epoch.
-    pub fn is_current(&self) -> bool {
+    pub(crate) fn is_current(&self) -> bool {
         self.partition.is_leader() && self.partition.state().leader_epoch == self.leader_epoch
     }
 
     /// Stops serving and tells waiting clients to find the new coordinator. The shard appends nothing after
     /// this returns.
-    pub fn close(&self) {
+    pub(crate) fn close(&self) {
         self.unload(State::Closed, Unavailable::Elsewhere);
         drop(self.appending.lock());
     }
@@ -177,7 +177,7 @@ impl<M: HostedMachine> Shard<M> {
     }
 
     /// Applies a new config.
-    pub fn set_config(&self, config: Arc<M::Config>) {
+    pub(crate) fn set_config(&self, config: Arc<M::Config>) {
         if let State::Active(active) = &mut *self.state.lock() {
             active.machine.set_config(config);
         }
@@ -187,7 +187,10 @@ impl<M: HostedMachine> Shard<M> {
     ///
     /// # Errors
     /// The shard is closed or reloading.
-    pub fn act<T>(&self, action: impl FnOnce(&mut M, i64, &mut EffectsOf<M>) -> T) -> Result<T, Unavailable> {
+    pub(crate) fn act<T>(
+        &self,
+        action: impl FnOnce(&mut M, i64, &mut EffectsOf<M>) -> T,
+    ) -> Result<T, Unavailable> {
         let (result, has_writes) =
             self.step(|active, now_ms, effects| action(&mut active.machine, now_ms, effects))?;
         if has_writes {
@@ -291,7 +294,7 @@ impl<M: HostedMachine> Shard<M> {
     }
 
     /// Appends blocked writes if enough replicas are in sync again.
-    pub fn resume_writes(&self) {
+    pub(crate) fn resume_writes(&self) {
         match &mut *self.state.lock() {
             State::Active(active) if active.is_blocked && self.partition.has_enough_in_sync() => {
                 active.is_blocked = false;
@@ -318,7 +321,7 @@ impl<M: HostedMachine> Shard<M> {
 
     /// Fires the state machine's timers and tells it which writes have been replicated. Runs until the
     /// coordinator is closed or must be reloaded.
-    pub async fn run(&self) {
+    pub(crate) async fn run(&self) {
         loop {
             let Some((until_ms, waits_for)) = self.next_wait() else { return };
             tokio::select! {

@@ -17,7 +17,7 @@ use super::{Coordinators, GroupCoordinator, shard::Shard, show_topics};
 pub const MAX_CONCURRENT_SHARE_REQUESTS: usize = 256;
 
 /// Sends a group coordinator's share state changes to the share coordinators while it is active.
-pub async fn run(coordinators: Arc<Coordinators>, shard: Arc<Shard<GroupCoordinator>>) {
+pub(crate) async fn run(coordinators: Arc<Coordinators>, shard: Arc<Shard<GroupCoordinator>>) {
     let mut running = FuturesUnordered::new();
     loop {
         let jobs = shard.act(|coordinator, _, _| coordinator.take_share_jobs()).unwrap_or_default();

@@ -36,11 +36,11 @@ const MAX_REQUESTS_PER_BROKER: usize = 32;
 
 /// The share coordinator for one partition of `__share_group_state`. It holds the state of every share
 /// partition that is stored there.
-pub type ShareCoordinator = Coordinator<oneshot::Sender<Response>>;
+pub(crate) type ShareCoordinator = Coordinator<oneshot::Sender<Response>>;
 
 /// Limits on concurrent requests to remote share coordinators, by broker.
 #[derive(Default)]
-pub struct RequestLimits(Mutex<HashMap<i32, Arc<Semaphore>>>);
+pub(crate) struct RequestLimits(Mutex<HashMap<i32, Arc<Semaphore>>>);
 
 impl HostedMachine for ShareCoordinator {
     const TOPIC: &'static str = SHARE_STATE_TOPIC;
@@ -89,7 +89,7 @@ impl Coordinators {
     ///
     /// # Errors
     /// As [`Coordinators::ask_share_coordinator`].
-    pub async fn initialize_share_state(
+    pub(crate) async fn initialize_share_state(
         &self,
         key: &SharePartitionKey,
         state_epoch: i32,
@@ -102,7 +102,7 @@ impl Coordinators {
     ///
     /// # Errors
     /// As [`Coordinators::ask_share_coordinator`].
-    pub async fn delete_share_state(&self, key: &SharePartitionKey) -> Result<(), Refusal> {
+    pub(crate) async fn delete_share_state(&self, key: &SharePartitionKey) -> Result<(), Refusal> {
         self.ask_share_coordinator(key, &Request::Delete).await.map(drop)
     }
 
@@ -119,7 +119,7 @@ impl Coordinators {
     /// # Errors
     /// The coordinator's error, or COORDINATOR_NOT_AVAILABLE after a timeout, in which case the request may
     /// still take effect.
-    pub async fn ask_share_coordinator(
+    pub(crate) async fn ask_share_coordinator(
         &self,
         key: &SharePartitionKey,
         request: &Request,

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use milena_config::BrokerConfig;
 use milena_coordinators::transactions::{Config, Coordinator, Event, Response};
+use milena_isolation::aside;
 use milena_node::memory::ClientState;
-use milena_replicas::stalls::aside;
 use tokio::sync::oneshot;
 use tracing::info;
 

@@ -16,7 +16,7 @@ const MAX_BATCH_BYTES: usize = 256 * 1024;
 const NO_SEQUENCE: i32 = -1;
 
 /// Takes the writes for the next batch, if any are pending. A transactional write gets a batch of its own.
-pub fn take(outbox: &mut VecDeque<Write>) -> Option<Vec<Write>> {
+pub(crate) fn take(outbox: &mut VecDeque<Write>) -> Option<Vec<Write>> {
     let mut taken = vec![outbox.pop_front()?];
     let mut bytes = size(taken.first()?);
     while let Some(next) = outbox.front()
@@ -42,7 +42,7 @@ fn size(write: &Write) -> usize {
 /// # Errors
 /// Fails like [`Partition::write_coordinator_batch`], or with NOT_LEADER_OR_FOLLOWER if the partition is no
 /// longer in `leader_epoch`.
-pub fn write_records(
+pub(crate) fn write_records(
     partition: &Partition,
     leader_epoch: i32,
     writes: &[Write],

@@ -97,7 +97,7 @@ impl Run {
 
     /// Returns the number of records.
     #[must_use]
-    pub fn count(&self) -> i64 {
+    pub(crate) fn count(&self) -> i64 {
         self.offsets.end - self.offsets.start
     }
 

@@ -40,4 +40,4 @@ pub use markers::{Marker, PendingMarkers};
 pub use placeholder::{Placeholder, PlaceholderKind};
 pub use receipts::{Receipt, ReceiptSearch};
 pub use requests::{Add, End, Init};
-pub use transaction::{Anchor, Generation, LAST_EPOCH, Producer, State, Topics, Transaction};
+pub use transaction::{Anchor, Generation, Producer, State, Topics, Transaction};

@@ -13,7 +13,7 @@ use serde::Deserialize;
 use crate::{Error, kubeconfig};
 
 /// The environment variable with the host of a pod's own API server.
-pub const SERVICE_HOST: &str = "KUBERNETES_SERVICE_HOST";
+pub(crate) const SERVICE_HOST: &str = "KUBERNETES_SERVICE_HOST";
 const SERVICE_PORT: &str = "KUBERNETES_SERVICE_PORT";
 /// Default time limit for connecting.
 const CONNECT: Duration = Duration::from_secs(30);

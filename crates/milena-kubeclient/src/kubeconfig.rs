@@ -18,7 +18,7 @@ use secrecy::ExposeSecret as _;
 use crate::{Access, Error, Identity, Secret, Trust, proxy};
 
 /// Returns the files in `KUBECONFIG`, or else `~/.kube/config` if it exists.
-pub fn default_files() -> Vec<PathBuf> {
+pub(crate) fn default_files() -> Vec<PathBuf> {
     match env::var_os("KUBECONFIG").filter(|files| !files.is_empty()) {
         Some(files) => env::split_paths(&files).collect(),
         None => env::home_dir()
@@ -30,7 +30,7 @@ pub fn default_files() -> Vec<PathBuf> {
 }
 
 /// Merges the files and selects `context`, or else the current context.
-pub fn read(files: &[PathBuf], context: Option<&str>) -> Result<Access, Error> {
+pub(crate) fn read(files: &[PathBuf], context: Option<&str>) -> Result<Access, Error> {
     let mut merged = Kubeconfig::default();
     for file in files.iter().filter(|file| files.len() == 1 || file.exists()) {
         merged = merged.merge(load(file)?).map_err(invalid)?;

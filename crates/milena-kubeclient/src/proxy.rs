@@ -19,10 +19,10 @@ use crate::{
 };
 
 /// Opens the stream over which the client then speaks TLS or plain HTTP with the API server.
-pub type Connector = BoxCloneSyncService<Uri, MaybeHttpsStream<TokioIo<tcp::Stream>>, BoxError>;
+pub(crate) type Connector = BoxCloneSyncService<Uri, MaybeHttpsStream<TokioIo<tcp::Stream>>, BoxError>;
 
 /// Returns the proxy that kubectl would take from the environment. Loopback addresses never use a proxy.
-pub fn from_environment(server: &Uri, variable: impl Fn(&str) -> Option<String>) -> Option<String> {
+pub(crate) fn from_environment(server: &Uri, variable: impl Fn(&str) -> Option<String>) -> Option<String> {
     let read = |name: &str| {
         [name, &name.to_lowercase()].into_iter().filter_map(&variable).find(|value| !value.is_empty())
     };
@@ -45,7 +45,11 @@ pub fn from_environment(server: &Uri, variable: impl Fn(&str) -> Option<String>)
 }
 
 /// Returns a connector through the proxy, or a direct one. Like kubectl, it uses the cluster's TLS configuration for an HTTPS proxy.
-pub fn connector(access: &Access, tls: &rustls::ClientConfig, network: Network) -> Result<Connector, Error> {
+pub(crate) fn connector(
+    access: &Access,
+    tls: &rustls::ClientConfig,
+    network: Network,
+) -> Result<Connector, Error> {
     let tcp = tcp::connector(network);
     let Some(Secret(url)) = &access.proxy else {
         return Ok(Connector::new(tcp.map_response(MaybeHttpsStream::Http).map_err(BoxError::from)));

@@ -34,10 +34,10 @@ use tracing::debug;
 
 use crate::{Access, Error, Token, Trust, proxy, tcp::Network};
 
-pub type ResponseFuture = Pin<Box<dyn Future<Output = Result<Response<Incoming>, BoxError>> + Send>>;
+pub(crate) type ResponseFuture = Pin<Box<dyn Future<Output = Result<Response<Incoming>, BoxError>> + Send>>;
 
 /// Sends requests with the credentials that were current when it was created.
-pub struct Session {
+pub(crate) struct Session {
     service: BoxCloneSyncService<Request<Body>, Response<Incoming>, BoxError>,
     /// Whether requests have an `Authorization` header.
     pub sends_authorization: bool,
@@ -53,7 +53,7 @@ struct RequestError {
 
 impl Session {
     /// Reads the credentials. This blocks while a credential plugin runs.
-    pub fn new(access: &Access, agent: &'static str, network: Network) -> Result<Session, Error> {
+    pub(crate) fn new(access: &Access, agent: &'static str, network: Network) -> Result<Session, Error> {
         let mut config = Config::new(access.server.clone());
         config.auth_info = effective_user(access);
         prepare_credentials(&mut config.auth_info)?;
@@ -94,7 +94,7 @@ impl Session {
         Ok(Session { service: BoxCloneSyncService::new(service), sends_authorization })
     }
 
-    pub fn send(&self, request: Request<Body>) -> ResponseFuture {
+    pub(crate) fn send(&self, request: Request<Body>) -> ResponseFuture {
         Box::pin(self.service.clone().oneshot(request))
     }
 }
@@ -127,7 +127,7 @@ async fn await_response(
 }
 
 /// Returns the credentials to use, with kubectl's precedence: a token file, a token or certificate, then a plugin.
-pub fn effective_user(access: &Access) -> AuthInfo {
+pub(crate) fn effective_user(access: &Access) -> AuthInfo {
     let mut user = AuthInfo::clone(&access.user);
     if access.identity.is_some() {
         user.exec = None;
@@ -213,7 +213,7 @@ fn describe(error: kube::Error, access: &Access) -> Error {
 
 /// Rewords kube's errors about a credential plugin, because they quote its environment and output, which may
 /// be secrets.
-pub fn describe_auth_error(error: &AuthError, access: &Access) -> Error {
+pub(crate) fn describe_auth_error(error: &AuthError, access: &Access) -> Error {
     let exec = effective_user(access).exec.unwrap_or_default();
     let problem = match error {
         AuthError::AuthExecStart(error) if error.kind() == io::ErrorKind::NotFound => {

@@ -49,7 +49,7 @@ const SMALL_REQUEST: usize = 32 * 1024;
 
 /// The kind of network between a client and the API server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Network {
+pub(crate) enum Network {
     /// A cluster's own network, where seconds of silence mean that the server is dead.
     Cluster,
     /// A user's network, such as Wi-Fi or a VPN, which may pause and recover.
@@ -57,7 +57,7 @@ pub enum Network {
 }
 
 /// Returns a connector for one connection pool.
-pub fn connector(network: Network) -> BoxCloneSyncService<Uri, TokioIo<Stream>, io::Error> {
+pub(crate) fn connector(network: Network) -> BoxCloneSyncService<Uri, TokioIo<Stream>, io::Error> {
     let mut tcp = HttpConnector::new();
     tcp.enforce_http(false);
     tcp.set_nodelay(true);
@@ -94,7 +94,7 @@ async fn race<F: Future>(attempt: impl Fn() -> F) -> F::Output {
 ///
 /// The virtual IP hides which connections lead to the same server. Without this, a retry could take another dead
 /// connection from the pool and wait all over again.
-pub struct Stream {
+pub(crate) struct Stream {
     socket: TcpStream,
     network: Network,
     /// Announces a timeout to the pool's other connections.

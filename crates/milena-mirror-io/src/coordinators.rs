@@ -48,8 +48,8 @@ use milena_node::node::Node;
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 
-pub use carry::carry_transactions;
-pub use follow::follow;
+pub(crate) use carry::carry_transactions;
+pub(crate) use follow::follow;
 use link::CoordinatorLink;
 pub use offsets::InTransaction;
 
@@ -149,7 +149,7 @@ fn names(plan: &MirrorPlan, kind: CoordinatorKind, key: &str) -> bool {
 
 impl CoordinatorProxy {
     /// Creates the proxy. It proxies nothing until a mirror's task runs.
-    pub fn new(node: Arc<Node>, coordinators: Arc<Coordinators>) -> Arc<CoordinatorProxy> {
+    pub(crate) fn new(node: Arc<Node>, coordinators: Arc<Coordinators>) -> Arc<CoordinatorProxy> {
         let (links, followed) = Default::default();
         let relay = Arc::new(CoordinatorProxy { node, coordinators, links, followed });
         relay.coordinators.set_relay(Arc::downgrade(&relay) as Weak<CoordinatorProxy>);

@@ -56,13 +56,8 @@ impl Mirrors {
     }
 
     /// Returns the mirror with this name. It may appear in the metadata image shortly before it is started.
-    pub fn get(&self, name: &str) -> Option<Arc<Mirror>> {
+    pub(crate) fn get(&self, name: &str) -> Option<Arc<Mirror>> {
         self.running.load().get(name).cloned()
-    }
-
-    /// Returns all mirrors, by name.
-    pub fn all(&self) -> Arc<BTreeMap<String, Arc<Mirror>>> {
-        self.running.load_full()
     }
 
     /// Returns this broker's report on each mirror.

@@ -57,12 +57,12 @@ impl Mirror {
     }
 
     /// Returns the mirror's latest plan: the configuration and phase that the controller has published.
-    pub fn plan(&self) -> Arc<MirrorPlan> {
+    pub(crate) fn plan(&self) -> Arc<MirrorPlan> {
         self.plan.borrow().clone()
     }
 
     /// Subscribes to changes of the mirror's plan (its configuration and phase).
-    pub fn plan_changes(&self) -> watch::Receiver<Arc<MirrorPlan>> {
+    pub(crate) fn plan_changes(&self) -> watch::Receiver<Arc<MirrorPlan>> {
         self.plan.subscribe()
     }
 
@@ -76,7 +76,7 @@ impl Mirror {
     ///
     /// # Errors
     /// Fails if the client config is invalid, or if no source broker accepts the connection.
-    pub async fn source(&self) -> milena_admin::Result<Cluster> {
+    pub(crate) async fn source(&self) -> milena_admin::Result<Cluster> {
         let plan = self.plan();
         if let Some((_, cluster)) = self.source.lock().as_ref().filter(|(client, _)| *client == plan.client) {
             return Ok(cluster.clone());
@@ -93,20 +93,20 @@ impl Mirror {
     /// Registers one of the mirror's background tasks under the name `part`. Call this before the task
     /// starts. The broker reports a phase of a cutover or failback as reached only after every registered
     /// task has acted on that phase.
-    pub fn expect_part(&self, part: &'static str) {
+    pub(crate) fn expect_part(&self, part: &'static str) {
         self.parts.lock().entry(part).or_default();
     }
 
     /// Stores the status report of the background task named `part`, replacing that task's previous report.
     /// `plan` is the mirror configuration and phase that the task acted on.
-    pub fn note(&self, part: &'static str, plan: &MirrorPlan, found: MirrorFindings) {
+    pub(crate) fn note(&self, part: &'static str, plan: &MirrorPlan, found: MirrorFindings) {
         let noted = TaskReport { step: Some((plan.phase, plan.round)), found: Arc::new(found) };
         self.parts.lock().insert(part, noted);
     }
 
     /// Returns the merged report of all the mirror's tasks. It omits partitions that were reported ready for
     /// an earlier phase or attempt.
-    pub fn report(&self) -> MirrorReport {
+    pub(crate) fn report(&self) -> MirrorReport {
         let plan = self.plan();
         let is_current = |part: &TaskReport| part.step == Some((plan.phase, plan.round));
         let parts: Vec<_> =

@@ -41,7 +41,7 @@ pub(super) use slot::Slot;
 /// The state of one mirror on this broker that is shared by the tasks that fetch from the source cluster and
 /// by the Produce requests that are proxied to it.
 #[derive(Default)]
-pub struct Records {
+pub(crate) struct Records {
     slots: RwLock<HashMap<PartitionKey, Arc<Slot>>>,
     /// Signals that a mirrored partition must be assigned to the fetch task of its leader at the source.
     unrouted: Notify,
@@ -59,7 +59,7 @@ pub struct Records {
 }
 
 /// Starts the tasks that mirror records.
-pub fn start(mirror: &Arc<Mirror>, tasks: &mut JoinSet<()>) {
+pub(crate) fn start(mirror: &Arc<Mirror>, tasks: &mut JoinSet<()>) {
     mirror.expect_part(supervisor::PART);
     tasks.spawn(supervisor::supervise_slots(mirror.clone()));
     tasks.spawn(route::route_slots(mirror.clone()));

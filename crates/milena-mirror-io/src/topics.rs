@@ -7,7 +7,7 @@ mod claims;
 pub(super) mod follow;
 pub(super) mod local_log;
 pub(super) mod logs;
-pub mod proxy;
+pub(crate) mod proxy;
 pub(super) mod requests;
 
 use std::{sync::Arc, time::Duration};

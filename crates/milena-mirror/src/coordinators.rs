@@ -12,7 +12,8 @@ use milena_coordinators::transactions::Producer;
 use milena_crds::mirror::Phase;
 
 pub use anchors::{MarkerSearch, SourceOutcome, SourceTransaction, anchor_token};
-pub use commits::{commit_token, decide_commit, requested_outcome};
+pub use commits::commit_token;
+pub(crate) use commits::{decide_commit, requested_outcome};
 pub use offsets::{
     LocalOffsets, OffsetFollower, SourceOffsets, TopicPartition, is_source_behind, offsets_to_write_back,
 };
@@ -92,7 +93,7 @@ impl ProducerAction {
     /// Returns how to update a transactional id, given its producer id and epoch in this cluster (`here`) and
     /// at the source (`there`). `is_final` is true during cutover, when the source's producer epoch can no
     /// longer increase.
-    pub fn of(here: Option<Producer>, there: Producer, is_final: bool) -> ProducerAction {
+    pub(crate) fn of(here: Option<Producer>, there: Producer, is_final: bool) -> ProducerAction {
         match here {
             // The local epoch can be ahead of the source's: a transaction timeout bumps the epoch, and may
             // occur here just before it does at the source.

@@ -9,7 +9,7 @@ use milena_reasons::Reason;
 /// Config key for the longest transaction timeout that a producer may request.
 pub const MAX_TRANSACTION_TIMEOUT: &str = "transaction.max.timeout.ms";
 /// Config key that opens resources without ACLs to all principals.
-pub const ALLOW_EVERYONE: &str = "allow.everyone.if.no.acl.found";
+pub(crate) const ALLOW_EVERYONE: &str = "allow.everyone.if.no.acl.found";
 /// Name of the nonexistent resource that is described to find out whether the source allows access without an ACL.
 pub const PROBE_NAME: &str = "milena-preflight-probe";
 

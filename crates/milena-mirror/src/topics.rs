@@ -166,7 +166,7 @@ pub fn belongs_to(plan: &MirrorPlan, topic: &Topic) -> bool {
 /// because a leftover annotation would otherwise undo the next cutover. Only a failback returns those
 /// topics to the source.
 #[must_use]
-pub fn stays_local(plan: &MirrorPlan, topic: &Topic) -> bool {
+pub(crate) fn stays_local(plan: &MirrorPlan, topic: &Topic) -> bool {
     topic.is_cut_over() && (topic.mirror.as_deref() == Some(&plan.name) || !plan.reclaim.matches(&topic.name))
 }
 

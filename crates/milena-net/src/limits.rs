@@ -92,7 +92,7 @@ impl Limits {
     }
 
     /// Returns whether more than half of the request budget is in use.
-    pub fn is_short_of_request_memory(&self) -> bool {
+    pub(crate) fn is_short_of_request_memory(&self) -> bool {
         self.request_memory.available_permits() < self.request_units / 2
     }
 
@@ -161,7 +161,7 @@ impl Responses {
     }
 
     /// Returns the total size of the responses that wait to be sent, in bytes.
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.waiting.load(Ordering::Acquire)
     }
 

@@ -20,7 +20,7 @@ const FILE_CHUNK: usize = 1024 * 1024;
 ///
 /// # Errors
 /// Returns `WouldBlock` if the socket accepts nothing, or an error from the socket or the file.
-pub fn write_some(stream: &TcpStream, frame: &mut ResponseFrame) -> io::Result<usize> {
+pub(crate) fn write_some(stream: &TcpStream, frame: &mut ResponseFrame) -> io::Result<usize> {
     let written = match frame.file() {
         Some(range) => send_file(stream, range)?,
         None => send_memory(stream, frame)?,
@@ -59,7 +59,7 @@ fn send_file(stream: &TcpStream, range: &FileRange) -> io::Result<usize> {
 ///
 /// # Errors
 /// Fails only if the first piece is a file range that cannot be read.
-pub fn read_some(frame: &ResponseFrame, into: &mut Buffer, most: usize) -> io::Result<()> {
+pub(crate) fn read_some(frame: &ResponseFrame, into: &mut Buffer, most: usize) -> io::Result<()> {
     for piece in frame.pieces() {
         let left = most.saturating_sub(into.filled().len());
         if left == 0 {

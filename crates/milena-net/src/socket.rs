@@ -24,7 +24,7 @@ const MIN_UNSENT_BYTES: usize = 16 * 1024;
 ///
 /// # Errors
 /// Fails if the connection is already closed.
-pub fn prepare(stream: &TcpStream, config: &BrokerConfig, open: usize) -> io::Result<()> {
+pub(crate) fn prepare(stream: &TcpStream, config: &BrokerConfig, open: usize) -> io::Result<()> {
     stream.set_nodelay(true)?;
     let socket = SockRef::from(stream);
     let sizes = [
@@ -48,7 +48,7 @@ pub fn prepare(stream: &TcpStream, config: &BrokerConfig, open: usize) -> io::Re
 }
 
 /// Limits the receive buffer to `bytes`. Keeps the previous size if the kernel rejects the new size.
-pub fn limit_receive_buffer(stream: &TcpStream, bytes: usize) {
+pub(crate) fn limit_receive_buffer(stream: &TcpStream, bytes: usize) {
     // The kernel doubles the requested size.
     if let Err(error) = SockRef::from(stream).set_recv_buffer_size(bytes / 2) {
         debug!(%error, "failed to limit the receive buffer; keeping the default size");

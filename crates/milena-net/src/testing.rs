@@ -23,7 +23,7 @@ pub async fn pair() -> (Connection, Connection) {
 
 /// Like [`pair`], but with TLS.
 #[cfg(test)]
-pub async fn encrypted_pair() -> (Connection, Connection) {
+pub(crate) async fn encrypted_pair() -> (Connection, Connection) {
     let (one, other) = pair().await;
     let rcgen::CertifiedKey { cert, signing_key } =
         rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();

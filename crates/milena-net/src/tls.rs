@@ -20,10 +20,10 @@ use super::{handshakes::HandshakeGuard, send};
 const MAX_READ_BYTES: usize = 256 * 1024;
 /// Maximum number of bytes to encrypt per write. This bounds the ciphertext that stays in memory while a slow
 /// client does not read.
-pub const MAX_WRITE_BYTES: usize = 4 * RECORD;
+pub(crate) const MAX_WRITE_BYTES: usize = 4 * RECORD;
 /// The same limit for frames sent to another broker. Larger writes need fewer system calls, and brokers are
 /// too few for their unsent ciphertext to matter.
-pub const MAX_BROKER_WRITE_BYTES: usize = 16 * RECORD;
+pub(crate) const MAX_BROKER_WRITE_BYTES: usize = 16 * RECORD;
 
 thread_local! {
     /// Scratch buffers that all connections on this thread share. Their contents are valid only within one
@@ -40,7 +40,7 @@ struct Buffers {
 
 /// The TLS state of one connection.
 #[derive(Debug)]
-pub struct Tls(Mutex<Stream>);
+pub(crate) struct Tls(Mutex<Stream>);
 
 #[derive(Debug)]
 struct Stream {
@@ -66,7 +66,7 @@ enum End {
 }
 
 impl Tls {
-    pub fn new(session: Session) -> Tls {
+    pub(crate) fn new(session: Session) -> Tls {
         Tls(Mutex::new(Stream {
             session,
             state: State::Handshake,
@@ -102,13 +102,13 @@ impl Tls {
     }
 
     /// Returns the certificates that the peer presented.
-    pub fn peer_certificates(&self) -> Vec<CertificateDer<'static>> {
+    pub(crate) fn peer_certificates(&self) -> Vec<CertificateDer<'static>> {
         self.0.lock().session.peer_certificates().to_vec()
     }
 
     /// Ends the session so that the connection can continue in plaintext. Both sides send `close_notify`, and
     /// neither reads past the other's.
-    pub async fn leave(&self, tcp: &TcpStream) -> io::Result<()> {
+    pub(crate) async fn leave(&self, tcp: &TcpStream) -> io::Result<()> {
         self.0.lock().send_close_notify()?;
         loop {
             self.flush(tcp).await?;
@@ -154,34 +154,34 @@ impl Tls {
 
     /// Returns whether a read would complete without the socket, because plaintext is buffered or the stream
     /// has ended.
-    pub fn is_readable(&self) -> bool {
+    pub(crate) fn is_readable(&self) -> bool {
         let stream = self.0.lock();
         !stream.plain.is_empty() || stream.end.is_some()
     }
 
     /// Returns the number of buffered plaintext bytes.
-    pub fn unread(&self) -> usize {
+    pub(crate) fn unread(&self) -> usize {
         self.0.lock().plain.len()
     }
 
     /// Returns the number of bytes received so far of an incomplete TLS record.
-    pub fn partial(&self) -> usize {
+    pub(crate) fn partial(&self) -> usize {
         self.0.lock().partial.len()
     }
 
     /// Returns the number of encrypted bytes that the socket has not accepted yet.
-    pub fn unsent(&self) -> usize {
+    pub(crate) fn unsent(&self) -> usize {
         self.0.lock().unsent.len()
     }
 
     /// Returns whether the incoming stream has ended.
-    pub fn is_closed(&self) -> bool {
+    pub(crate) fn is_closed(&self) -> bool {
         self.0.lock().end.is_some()
     }
 
     /// Reads ciphertext with `from`, and passes up to `room` bytes of plaintext to `put`. Returns the number
     /// of bytes passed, or 0 if the peer has closed the connection. Call [`Tls::flush_replies`] afterward.
-    pub fn read(
+    pub(crate) fn read(
         &self,
         from: &mut dyn FnMut(&mut [u8]) -> io::Result<usize>,
         room: usize,
@@ -214,7 +214,7 @@ impl Tls {
 
     /// Sends the TLS messages that a read has triggered, such as key updates or alerts. Anything that the
     /// socket does not accept now is sent with the next write.
-    pub fn flush_replies(&self, tcp: &TcpStream) {
+    pub(crate) fn flush_replies(&self, tcp: &TcpStream) {
         let _ = self.0.lock().flush(tcp);
     }
 
@@ -222,7 +222,7 @@ impl Tls {
     ///
     /// The bytes count as written only when the socket has accepted all their ciphertext. Until then this
     /// returns `WouldBlock`, and the caller must retry with the same bytes.
-    pub fn write(&self, tcp: &TcpStream, bytes: &[u8]) -> io::Result<usize> {
+    pub(crate) fn write(&self, tcp: &TcpStream, bytes: &[u8]) -> io::Result<usize> {
         self.0.lock().write(tcp, |stream, buffers| {
             let bytes = bytes.get(..MAX_WRITE_BYTES).unwrap_or(bytes);
             stream.encrypt(bytes, &mut buffers.encrypted)
@@ -230,7 +230,7 @@ impl Tls {
     }
 
     /// Like [`Tls::write`], for several slices.
-    pub fn write_vectored(&self, tcp: &TcpStream, slices: &[io::IoSlice<'_>]) -> io::Result<usize> {
+    pub(crate) fn write_vectored(&self, tcp: &TcpStream, slices: &[io::IoSlice<'_>]) -> io::Result<usize> {
         self.0.lock().write(tcp, |stream, buffers| {
             buffers.plain.clear();
             for slice in slices {
@@ -242,7 +242,7 @@ impl Tls {
     }
 
     /// Like [`Tls::write`], for the next `most` bytes of a frame.
-    pub fn send(&self, tcp: &TcpStream, frame: &mut ResponseFrame, most: usize) -> io::Result<usize> {
+    pub(crate) fn send(&self, tcp: &TcpStream, frame: &mut ResponseFrame, most: usize) -> io::Result<usize> {
         let written = self.0.lock().write(tcp, |stream, buffers| {
             buffers.plain.clear();
             send::read_some(frame, &mut buffers.plain, most)?;
@@ -253,7 +253,7 @@ impl Tls {
     }
 
     /// Sends `close_notify`, if the socket accepts it without blocking.
-    pub fn send_close_notify(&self, tcp: &TcpStream) {
+    pub(crate) fn send_close_notify(&self, tcp: &TcpStream) {
         let mut stream = self.0.lock();
         if stream.send_close_notify().is_ok() {
             let _ = stream.flush(tcp);
@@ -378,7 +378,7 @@ impl Stream {
 
 /// Returns whether `bytes` look like the start of a TLS record. A Kafka request cannot be mistaken for one,
 /// because these bytes would declare an impossibly large request length.
-pub fn is_tls(bytes: &[u8]) -> bool {
+pub(crate) fn is_tls(bytes: &[u8]) -> bool {
     matches!(bytes, [20..=23, 3, ..] | [20..=23])
 }
 

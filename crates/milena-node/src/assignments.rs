@@ -36,7 +36,10 @@ pub fn check_replicas(image: &ClusterImage, replicas: &[i32]) -> Result<(), Stri
 ///
 /// # Errors
 /// INVALID_REPLICA_ASSIGNMENT.
-pub fn of_topic(image: &ClusterImage, requested: &[(i32, Vec<i32>)]) -> Result<(Moves, usize), Refusal> {
+pub(crate) fn of_topic(
+    image: &ClusterImage,
+    requested: &[(i32, Vec<i32>)],
+) -> Result<(Moves, usize), Refusal> {
     let count = requested.first().map_or(0, |(_, replicas)| replicas.len());
     let mut all = BTreeMap::new();
     for (partition, replicas) in requested {

@@ -43,7 +43,7 @@ pub struct AuditLog {
 
 impl AuditLog {
     /// Adds the denial and change counters to `registry`.
-    pub fn register(&self, registry: &mut Registry) {
+    pub(crate) fn register(&self, registry: &mut Registry) {
         let help = "Client operations denied by authorization";
         registry.register("refused_operations", help, self.refusals.clone());
         let help = "Changes that clients made to topics, ACLs and configs";
@@ -68,7 +68,7 @@ impl AuditLog {
     }
 
     /// Logs a denied operation.
-    pub fn refused(
+    pub(crate) fn refused(
         &self,
         principal: &Principal,
         address: SocketAddr,

@@ -164,7 +164,7 @@ impl Budgets {
     }
 
     /// Creates the pool for decoded Kafka requests and the responses that are being built for them.
-    pub fn request_pool(self) -> Arc<MemoryPool> {
+    pub(crate) fn request_pool(self) -> Arc<MemoryPool> {
         self.pool(ONE_REQUEST)
     }
 
@@ -191,7 +191,7 @@ impl Budgets {
     }
 
     /// Caps each memory-related config value at its budget. Clients still see the configured values.
-    pub fn fit(self, mut config: BrokerConfig) -> BrokerConfig {
+    pub(crate) fn fit(self, mut config: BrokerConfig) -> BrokerConfig {
         for (setting, divisor) in [
             (&mut config.queued_request_bytes, REQUESTS),
             (&mut config.queued_response_bytes, RESPONSES),
@@ -234,7 +234,7 @@ impl Budgets {
     }
 
     /// Returns the budget for cached transport objects and their spare buffers, in bytes.
-    pub fn transport_cache_bytes(self) -> usize {
+    pub(crate) fn transport_cache_bytes(self) -> usize {
         self.share(TRANSPORT_CACHE).min(MAX_TRANSPORT_CACHE_BYTES)
     }
 

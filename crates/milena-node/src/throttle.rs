@@ -123,7 +123,7 @@ pub struct Throttles {
 
 impl Throttles {
     /// Applies the rates in `config`.
-    pub fn follow(&self, config: &BrokerConfig) {
+    pub(crate) fn follow(&self, config: &BrokerConfig) {
         self.leader.set_rate(config.leader_rate);
         self.follower.set_rate(config.follower_rate);
         self.directories.set_rate(config.directories_rate);

@@ -22,7 +22,7 @@ const MAX_PROXIED_REQUESTS: usize = 16;
 
 /// Connections to other brokers, by broker ID.
 #[derive(Default)]
-pub struct ConnectionPool {
+pub(crate) struct ConnectionPool {
     idle: Mutex<HashMap<i32, Vec<PeerClient>>>,
     proxy_slots: Mutex<HashMap<i32, Arc<Semaphore>>>,
 }

@@ -49,7 +49,7 @@ const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(400);
 const MAX_REQUESTS_PER_FRAME: u32 = 8_192;
 
 /// A command for a fetcher.
-pub enum Command {
+pub(crate) enum Command {
     /// Follow the partition from this leader, in the replica's current leader epoch.
     Follow(Arc<Partition>),
     /// Stop following the partition. Includes the new leader, if known.
@@ -57,7 +57,7 @@ pub enum Command {
 }
 
 /// Replicates partitions from one leader, over one connection.
-pub struct Fetcher {
+pub(crate) struct Fetcher {
     peers: Arc<Peers>,
     leader: i32,
     numbers: HashMap<(Uuid, i32), u32>,
@@ -111,7 +111,7 @@ enum Ended {
 
 impl Fetcher {
     /// Creates a fetcher with no partitions.
-    pub fn new(peers: Arc<Peers>, leader: i32) -> Fetcher {
+    pub(crate) fn new(peers: Arc<Peers>, leader: i32) -> Fetcher {
         Fetcher {
             lagging: LaggingPartitions::new(peers.replication.copy_sources.clone(), leader),
             reported_sources: None,
@@ -136,7 +136,7 @@ impl Fetcher {
 
     /// Fetches from the leader, and reconnects after errors, until this broker shuts down. Connects before
     /// `rejoin_at` only if writes need one of the replicas, or if the operator stores the ISR changes.
-    pub async fn run(mut self, mut commands: UnboundedReceiver<Command>, rejoin_at: Instant) {
+    pub(crate) async fn run(mut self, mut commands: UnboundedReceiver<Command>, rejoin_at: Instant) {
         let mut waits = RECONNECT_WAITS.build();
         loop {
             if self.followed.is_empty() {

@@ -44,13 +44,13 @@ const BLOCKED_CHECK_INTERVAL: Duration = Duration::from_millis(10);
 const NOT_RUNNING: i64 = i64::MAX;
 
 /// The fetchers of one leader. They stop when the group is dropped.
-pub struct FetcherGroup {
+pub(crate) struct FetcherGroup {
     commands: Vec<UnboundedSender<Command>>,
 }
 
 impl FetcherGroup {
     /// Starts the fetchers. Each connects to `leader` when it gets its first partition.
-    pub fn start(peers: &Arc<Peers>, leader: i32, other_leaders: usize) -> FetcherGroup {
+    pub(crate) fn start(peers: &Arc<Peers>, leader: i32, other_leaders: usize) -> FetcherGroup {
         let frames = memory::budgets().replication_frames(peers.node.config().replica_response_bytes);
         let count = fetcher_count(Handle::current().metrics().num_workers(), frames);
         let count = reduce_for_leaders(count, other_leaders);
@@ -67,7 +67,7 @@ impl FetcherGroup {
     }
 
     /// Sends a command to the fetcher of its partition.
-    pub fn send(&self, command: Command) {
+    pub(crate) fn send(&self, command: Command) {
         let key = match &command {
             Command::Follow(partition) => (partition.topic_id, partition.index),
             Command::Leave(topic, index, _) => (*topic, *index),

@@ -30,7 +30,10 @@ const RANGE: ObjectRange = ObjectRange { object: OBJECT, position: 0x10, len: 0x
 /// Parses hexadecimal digits, and ignores white space.
 fn hex(text: &str) -> Bytes {
     let digits: String = text.split_whitespace().collect();
-    (0..digits.len()).step_by(2).map(|at| u8::from_str_radix(&digits[at..at + 2], 16).unwrap()).collect()
+    (0..digits.len())
+        .step_by(2)
+        .map(|at| u8::from_str_radix(digits.get(at..at + 2).unwrap(), 16).unwrap())
+        .collect()
 }
 
 fn follower() -> Member {

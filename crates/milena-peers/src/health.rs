@@ -45,7 +45,7 @@ const STAY_LISTED_TIME: Duration = Duration::from_millis(1_500);
 
 /// The health of all other brokers.
 #[derive(Clone, Debug, Default)]
-pub struct Health {
+pub(crate) struct Health {
     brokers: BTreeMap<i32, BrokerHealth>,
     silence: Option<SilenceLimit>,
     /// Whether this broker leaves unresponsive followers in the ISR for now. This is set while the broker
@@ -107,7 +107,7 @@ struct SilenceLimit {
 
 impl Health {
     /// Handles a new metadata image.
-    pub fn on_image(&mut self, image: &ClusterImage, now: Instant) {
+    pub(crate) fn on_image(&mut self, image: &ClusterImage, now: Instant) {
         for id in image.brokers.keys().filter(|id| !self.brokers.contains_key(id)).collect::<Vec<_>>() {
             self.brokers.insert(*id, BrokerHealth::default());
         }
@@ -128,30 +128,30 @@ impl Health {
 
     /// Notes that a follower has connected to this broker. Returns true if its process was considered dead
     /// until now.
-    pub fn on_follower_connected(&mut self, broker: i32) -> bool {
+    pub(crate) fn on_follower_connected(&mut self, broker: i32) -> bool {
         let record = self.brokers.entry(broker).or_default();
         record.hung_up = None;
         std::mem::take(&mut record.has_no_process)
     }
 
     /// Handles a successful connection to a leader.
-    pub fn on_leader_connected(&mut self, broker: i32) {
+    pub(crate) fn on_leader_connected(&mut self, broker: i32) {
         self.brokers.entry(broker).or_default().hung_up = None;
     }
 
     /// Notes that a follower has sent a frame, which resets its silence timer.
-    pub fn on_follower_frame(&mut self, broker: i32) {
+    pub(crate) fn on_follower_frame(&mut self, broker: i32) {
         self.brokers.entry(broker).or_default().heard = Activity { silent_rounds: 0, once: true };
     }
 
     /// Notes that a follower has closed its replication session, so that it counts as disconnected rather
     /// than connected but unresponsive.
-    pub fn on_session_closed(&mut self, broker: i32) {
+    pub(crate) fn on_session_closed(&mut self, broker: i32) {
         self.brokers.entry(broker).or_default().heard.once = false;
     }
 
     /// Handles a refused connection, or one that closed as if the broker's process had died.
-    pub fn on_hang_up(&mut self, broker: i32, now: Instant) {
+    pub(crate) fn on_hang_up(&mut self, broker: i32, now: Instant) {
         let record = self.brokers.entry(broker).or_default();
         let known = record.hung_up.filter(|known| now.duration_since(known.last) < STAY_LISTED_TIME);
         record.hung_up = Some(Disconnect { first: known.map_or(now, |known| known.first), last: now });
@@ -159,7 +159,7 @@ impl Health {
 
     /// Notes that a follower's process has exited: it has no replication session left, and its port refuses
     /// connections. Returns false if that was already known.
-    pub fn on_no_process(&mut self, broker: i32) -> bool {
+    pub(crate) fn on_no_process(&mut self, broker: i32) -> bool {
         !std::mem::replace(&mut self.brokers.entry(broker).or_default().has_no_process, true)
     }
 
@@ -168,7 +168,7 @@ impl Health {
     /// `expected` lists the brokers that should be fetching from this broker. Each of them counts as silent
     /// once it has sent nothing for the duration `silence`. The silence timers of all other brokers are
     /// reset.
-    pub fn on_round(&mut self, expected: &BTreeSet<i32>, round: Duration, silence: Duration) {
+    pub(crate) fn on_round(&mut self, expected: &BTreeSet<i32>, round: Duration, silence: Duration) {
         for broker in expected {
             let heard = &mut self.brokers.entry(*broker).or_default().heard;
             heard.silent_rounds = heard.silent_rounds.saturating_add(1);
@@ -184,7 +184,7 @@ impl Health {
     }
 
     /// Returns the health of a broker as a follower of the partition `key`.
-    pub fn peer_health(&self, broker: i32, key: &PartitionKey) -> PeerHealth {
+    pub(crate) fn peer_health(&self, broker: i32, key: &PartitionKey) -> PeerHealth {
         let Some(record) = self.brokers.get(&broker) else { return PeerHealth::Dead };
         match &record.lease {
             Lease::Held(offline) if !record.has_no_process && !offline.contains(key) => {
@@ -209,7 +209,7 @@ impl Health {
 
     /// Returns whether this broker may have to shrink the ISRs of partitions that it leads. That is the case
     /// if another broker is dead or has offline replicas.
-    pub fn requires_isr_removals(&self) -> bool {
+    pub(crate) fn requires_isr_removals(&self) -> bool {
         self.brokers.values().any(|record| match &record.lease {
             Lease::Held(offline) => record.has_no_process || !offline.is_empty(),
             Lease::Ended | Lease::Unknown => true,
@@ -218,7 +218,7 @@ impl Health {
 
     /// Returns the metadata image to report to clients: `image`, with brokers that have just disconnected
     /// marked as down.
-    pub fn shown(&self, image: &Arc<ClusterImage>, now: Instant) -> Arc<ClusterImage> {
+    pub(crate) fn shown(&self, image: &Arc<ClusterImage>, now: Instant) -> Arc<ClusterImage> {
         let has_hung_up = |(id, record): (&i32, &BrokerHealth)| {
             let is_down =
                 record.hung_up.is_some_and(|known| now.duration_since(known.last) < REPORTED_DOWN_TIME);
@@ -238,7 +238,7 @@ impl Health {
     }
 
     /// Returns whether a broker went down so recently that metadata responses should still list it.
-    pub fn is_listed(&self, broker: i32, now: Instant) -> bool {
+    pub(crate) fn is_listed(&self, broker: i32, now: Instant) -> bool {
         let Some(record) = self.brokers.get(&broker) else { return false };
         let went = [record.hung_up.map(|known| known.last), record.lease_ended_at];
         went.into_iter().flatten().any(|at| now.duration_since(at) < STAY_LISTED_TIME)
@@ -246,7 +246,7 @@ impl Health {
 
     /// Returns the brokers that have just disconnected, each with a deadline. Until the deadline, requests
     /// should wait for new leaders to be elected for that broker's partitions.
-    pub fn elections(&self, now: Instant) -> Vec<(i32, Instant)> {
+    pub(crate) fn elections(&self, now: Instant) -> Vec<(i32, Instant)> {
         let ends = |(id, record): (&i32, &BrokerHealth)| Some((*id, record.hung_up?.first + ELECTION_WAIT));
         self.brokers.iter().filter_map(ends).filter(|(_, end)| *end > now).collect()
     }

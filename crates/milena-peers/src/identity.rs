@@ -88,7 +88,7 @@ pub async fn receive(connection: Connection, peers: &Peers) -> io::Result<Proven
 ///
 /// # Errors
 /// Authentication failed or timed out.
-pub async fn present(connection: Connection, peers: &Peers, other: i32) -> io::Result<Connection> {
+pub(crate) async fn present(connection: Connection, peers: &Peers, other: i32) -> io::Result<Connection> {
     let name = Tls::server_name().map_err(io::Error::other)?;
     let mut connection =
         connection.connect_tls(peers.identity.tls.client.clone(), name, INTRODUCTION_STEP_TIMEOUT).await?;
@@ -127,7 +127,7 @@ pub async fn until_replaced(peers: &Peers, member: Member, key: PublicKey) {
 
 /// Returns whether this broker requires encryption on the internal port after the handshake. Unless
 /// configured explicitly, it does if any client listener uses TLS.
-pub fn encrypts(peers: &Peers) -> bool {
+pub(crate) fn encrypts(peers: &Peers) -> bool {
     let for_clients = || {
         let wanted = peers.node.control.listeners(peers.node.id);
         let served = wanted.borrow().served.clone();
@@ -141,7 +141,7 @@ pub fn encrypts(peers: &Peers) -> bool {
 }
 
 /// Waits until an authenticated plaintext connection must be replaced by an encrypted one.
-pub async fn until_encrypted(peers: &Peers, connection: &Connection) {
+pub(crate) async fn until_encrypted(peers: &Peers, connection: &Connection) {
     let mut listeners = peers.node.control.listeners(peers.node.id);
     while connection.is_encrypted() || !encrypts(peers) {
         if listeners.changed().await.is_err() {
@@ -154,7 +154,7 @@ pub async fn until_encrypted(peers: &Peers, connection: &Connection) {
 ///
 /// # Errors
 /// The peer presented no key.
-pub fn key_of(connection: &Connection) -> io::Result<PublicKey> {
+pub(crate) fn key_of(connection: &Connection) -> io::Result<PublicKey> {
     let certificate = connection.peer().certificates.get().and_then(|certificate| proven_key(certificate));
     certificate.ok_or_else(|| invalid("the peer presented no key"))
 }

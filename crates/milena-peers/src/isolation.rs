@@ -27,7 +27,7 @@ const COOLDOWN_TICKS: u32 = 120;
 
 /// Whether a leader still receives frames from its in-sync followers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Reachability {
+pub(crate) enum Reachability {
     /// At least one follower is reachable.
     One,
     /// No follower is reachable, and at least `MIN_SILENT_FOLLOWERS` are unresponsive, so this broker
@@ -41,7 +41,7 @@ pub enum Reachability {
 /// Detects that this broker is cut off from all its followers. The broker then asks for its partitions to get
 /// other leaders.
 #[derive(Debug, Default)]
-pub struct IsolationDetector {
+pub(crate) struct IsolationDetector {
     /// Number of health check ticks since this broker began asking to give up leadership.
     rounds: Option<u32>,
     sender: watch::Sender<bool>,
@@ -50,14 +50,14 @@ pub struct IsolationDetector {
 impl IsolationDetector {
     /// Creates the detector. It sets `sender` to true while this broker is isolated from its followers and asks
     /// for its partitions to get other leaders.
-    pub fn new(sender: watch::Sender<bool>) -> IsolationDetector {
+    pub(crate) fn new(sender: watch::Sender<bool>) -> IsolationDetector {
         IsolationDetector { rounds: None, sender }
     }
 
     /// Runs on each health check tick, and calls `listen` to learn whether followers are reachable. Returns
     /// true if unresponsive followers should stay in the ISR for now, because this leader, not they, may be
     /// cut off from the network.
-    pub fn count_round(&mut self, listen: impl FnOnce() -> Reachability) -> bool {
+    pub(crate) fn count_round(&mut self, listen: impl FnOnce() -> Reachability) -> bool {
         self.rounds = match self.rounds {
             Some(rounds) if rounds < REQUEST_TICKS => Some(rounds + 1),
             rounds => match (listen(), rounds) {
@@ -79,7 +79,7 @@ impl IsolationDetector {
 
 /// Returns whether the followers are reachable. `in_sync` has each follower that is in the ISR of a led
 /// partition, with one such partition.
-pub fn follower_reachability(in_sync: &BTreeMap<i32, PartitionKey>, health: &Health) -> Reachability {
+pub(crate) fn follower_reachability(in_sync: &BTreeMap<i32, PartitionKey>, health: &Health) -> Reachability {
     let states = || in_sync.iter().map(|(id, key)| health.peer_health(*id, key));
     if states().any(|state| state == PeerHealth::Well) {
         Reachability::One

@@ -24,7 +24,7 @@ use super::{
 const TICK: Duration = Duration::from_millis(500);
 
 /// Checks and changes ISRs until shutdown.
-pub async fn maintain(
+pub(crate) async fn maintain(
     peers: Arc<Peers>,
     mut waiting: UnboundedReceiver<Arc<Partition>>,
     mut stop: watch::Receiver<bool>,

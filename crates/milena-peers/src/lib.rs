@@ -217,7 +217,7 @@ impl Default for Replication {
 
 impl Replication {
     /// Queues an ISR check for a partition that this broker leads.
-    pub fn check_isr(&self, partition: &Arc<Partition>) {
+    pub(crate) fn check_isr(&self, partition: &Arc<Partition>) {
         if partition.queue_for_isr() {
             let _ = self.isr_checks.send(partition.clone());
         }

@@ -46,7 +46,7 @@ async fn connect(broker: &BrokerInfo) -> io::Result<Connection> {
 
 /// Checks whether a follower's process is still running after its session ended. If its port refuses
 /// connections, it is marked dead at once, so that writes do not wait for its Lease to expire.
-pub async fn probe_follower(peers: Arc<Peers>, follower: i32) {
+pub(crate) async fn probe_follower(peers: Arc<Peers>, follower: i32) {
     for _ in 0..MAX_PROBES {
         sleep(PROBE_DELAY).await;
         if peers.replication.has_session(follower) {

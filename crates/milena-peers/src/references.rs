@@ -120,7 +120,7 @@ pub(super) async fn resolve(peers: Arc<Peers>, responses: Vec<ReferenceResponse>
 
 impl Resolved {
     /// Rebuilds the leader's records in `buffer`. Returns `None` if a batch is unreadable.
-    pub fn rebuild<'a>(&self, buffer: &'a mut Vec<u8>) -> Option<PartitionResponse<&'a [u8]>> {
+    pub(crate) fn rebuild<'a>(&self, buffer: &'a mut Vec<u8>) -> Option<PartitionResponse<&'a [u8]>> {
         let PartitionResponse { slot, leader_epoch, offset, answer: response, .. } = self.response;
         buffer.clear();
         let mut next_offset = offset;

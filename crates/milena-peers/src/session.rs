@@ -145,7 +145,7 @@ pub(super) fn invalid(error: WireError) -> io::Error {
 
 impl Session {
     /// Closes the session.
-    pub fn close(&self) {
+    pub(crate) fn close(&self) {
         self.close.notify_one();
     }
 

@@ -34,7 +34,7 @@ const LEVEL: i16 = 4;
 /// Lowest protocol level that a peer must support.
 const MIN_LEVEL: i16 = 4;
 /// Maximum number of partitions per session.
-pub const MAX_SLOTS: usize = 1_000_000;
+pub(crate) const MAX_SLOTS: usize = 1_000_000;
 
 const LEAVE: u8 = 2;
 const CANNOT_APPEND: u8 = 3;
@@ -191,12 +191,12 @@ pub struct RequestFrame {
 
 impl RequestFrame {
     /// Returns whether the frame has no requests.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.count == 0
     }
 
     /// Returns the number of requests in the frame.
-    pub fn len(&self) -> u32 {
+    pub(crate) fn len(&self) -> u32 {
         self.count
     }
 
@@ -305,7 +305,7 @@ pub struct PartitionResponse<R> {
 
 impl PartitionResponse<Records> {
     /// Returns the approximate encoded size in bytes.
-    pub fn encoded_len(&self) -> usize {
+    pub(crate) fn encoded_len(&self) -> usize {
         MAX_RESPONSE_HEADER_BYTES + self.records.len()
     }
 }

@@ -102,7 +102,7 @@ fn decode_checked<R: ApiRequest>(api_version: i16, body: &mut Bytes) -> Result<R
 ///
 /// # Errors
 /// Returns [`EncodeError::Unencodable`] if the response cannot be represented in that version.
-pub fn encode_response<R: ApiRequest>(
+pub(crate) fn encode_response<R: ApiRequest>(
     api_version: i16,
     correlation_id: i32,
     response: &R::Response,

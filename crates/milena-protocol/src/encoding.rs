@@ -27,7 +27,7 @@ pub struct LeaderEndpoint {
 
 impl Encoding {
     /// Writes the element count of an array.
-    pub fn array(self, out: &mut impl BufMut, count: usize) {
+    pub(crate) fn array(self, out: &mut impl BufMut, count: usize) {
         if self.flexible {
             varint(out, count + 1);
         } else {
@@ -41,7 +41,7 @@ impl Encoding {
     ///
     /// # Errors
     /// Returns [`EncodeError::TooLarge`] for 32 KiB or more.
-    pub fn string(self, out: &mut impl BufMut, text: &[u8]) -> Result<(), EncodeError> {
+    pub(crate) fn string(self, out: &mut impl BufMut, text: &[u8]) -> Result<(), EncodeError> {
         let length = text.len();
         match i16::try_from(length) {
             Ok(_) if self.flexible => varint(out, length + 1),
@@ -56,7 +56,11 @@ impl Encoding {
     ///
     /// # Errors
     /// Fails like [`Encoding::string`].
-    pub fn nullable_string(self, out: &mut impl BufMut, text: Option<&str>) -> Result<(), EncodeError> {
+    pub(crate) fn nullable_string(
+        self,
+        out: &mut impl BufMut,
+        text: Option<&str>,
+    ) -> Result<(), EncodeError> {
         match text {
             Some(text) => self.string(out, text.as_bytes())?,
             None if self.flexible => out.put_u8(0),
@@ -66,7 +70,7 @@ impl Encoding {
     }
 
     /// Ends a structure with an empty set of tagged fields, if the version has tagged fields.
-    pub fn no_tags(self, out: &mut impl BufMut) {
+    pub(crate) fn no_tags(self, out: &mut impl BufMut) {
         if self.flexible {
             out.put_u8(0);
         }

@@ -15,7 +15,7 @@ use crate::codec::EncodeError;
 use crate::frame::LENGTH_BYTES;
 
 /// Size in bytes below which copying is cheaper than an additional entry in a vectored write.
-pub const SHARE_THRESHOLD: usize = 2048;
+pub(crate) const SHARE_THRESHOLD: usize = 2048;
 
 /// Initial buffer size in bytes. Enough for most responses without records.
 const INITIAL_CAPACITY: usize = 512;

@@ -33,9 +33,7 @@ mod shape;
 pub mod tags;
 
 pub use api::{API_COUNT, ApiRequest, request_header_version, response_header_version, supported_versions};
-pub use codec::{
-    DecodeError, EncodeError, decode_request, decode_request_within, encode_response, response_frame,
-};
+pub use codec::{DecodeError, EncodeError, decode_request, decode_request_within, response_frame};
 pub use encoding::LeaderEndpoint;
 pub use fetch_response::{FetchResponseData, FetchedPartition, FetchedTopic, Records};
 pub use frame::{FrameError, split_frame};
@@ -45,4 +43,4 @@ pub use kafka_protocol::messages::ApiKey;
 pub use kafka_protocol::protocol::{StrBytes, VersionRange};
 pub use produce_request::{ProduceRequest, ProducedPartition, ProducedTopic, ProducedTopics};
 pub use produce_response::{ProducePartitionResult, ProduceResponseWriter};
-pub use shape::{MAX_ELEMENTS, ShapeError, ShapeErrorKind};
+pub use shape::ShapeErrorKind;

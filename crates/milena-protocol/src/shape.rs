@@ -31,12 +31,12 @@ use walk::Walk;
 /// An element may take 1 byte on the wire but about 200 bytes when decoded, so this bounds the memory that a
 /// request costs beyond its own size. The largest legitimate requests, which commit or fetch every partition
 /// of a cluster, stay well below the limit.
-pub const MAX_ELEMENTS: usize = 1 << 18;
+pub(crate) const MAX_ELEMENTS: usize = 1 << 18;
 
 /// A mismatch between a request body and the shape of its API and version.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 #[error("{field}: {problem}")]
-pub struct ShapeError {
+pub(crate) struct ShapeError {
     /// Kafka's name for the invalid field.
     pub field: &'static str,
     /// The reason why the field is invalid.

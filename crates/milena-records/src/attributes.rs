@@ -5,9 +5,9 @@ use std::fmt;
 use crate::RecordsError;
 
 /// Mask of the compression codec ID.
-pub const COMPRESSION_MASK: i16 = 0x07;
+pub(crate) const COMPRESSION_MASK: i16 = 0x07;
 /// Set if the timestamp type is `LogAppendTime`, clear if it is `CreateTime`.
-pub const TIMESTAMP_TYPE_BIT: i16 = 0x08;
+pub(crate) const TIMESTAMP_TYPE_BIT: i16 = 0x08;
 /// Set if the batch is part of a transaction.
 pub const TRANSACTIONAL_BIT: i16 = 0x10;
 /// Set if the batch holds control records (transaction markers), which consumers do not see.
@@ -38,7 +38,7 @@ impl Compression {
 
     /// Returns the codec ID, as stored in the attributes.
     #[must_use]
-    pub const fn id(self) -> u8 {
+    pub(crate) const fn id(self) -> u8 {
         match self {
             Self::None => 0,
             Self::Gzip => 1,
@@ -50,7 +50,7 @@ impl Compression {
 
     /// Returns the codec with this ID, if there is one.
     #[must_use]
-    pub const fn from_id(id: u8) -> Option<Self> {
+    pub(crate) const fn from_id(id: u8) -> Option<Self> {
         match id {
             0 => Some(Self::None),
             1 => Some(Self::Gzip),
@@ -63,7 +63,7 @@ impl Compression {
 
     /// Returns the name used in Kafka's `compression.type` config.
     #[must_use]
-    pub const fn name(self) -> &'static str {
+    pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::None => "none",
             Self::Gzip => "gzip",
@@ -122,20 +122,20 @@ impl Attributes {
     ///
     /// # Errors
     /// Returns [`RecordsError::UnknownCompression`] for IDs 5 to 7.
-    pub fn compression(self) -> Result<Compression, RecordsError> {
+    pub(crate) fn compression(self) -> Result<Compression, RecordsError> {
         let [_, low] = (self.0 & COMPRESSION_MASK).to_be_bytes();
         Compression::from_id(low).ok_or(RecordsError::UnknownCompression { id: low })
     }
 
     /// Returns whether the codec ID is nonzero, even if the codec is unknown.
     #[must_use]
-    pub const fn is_compressed(self) -> bool {
+    pub(crate) const fn is_compressed(self) -> bool {
         self.0 & COMPRESSION_MASK != 0
     }
 
     /// Returns the timestamp type.
     #[must_use]
-    pub const fn timestamp_type(self) -> TimestampType {
+    pub(crate) const fn timestamp_type(self) -> TimestampType {
         if self.0 & TIMESTAMP_TYPE_BIT == 0 {
             TimestampType::CreateTime
         } else {
@@ -145,13 +145,13 @@ impl Attributes {
 
     /// Returns whether the batch is part of a transaction.
     #[must_use]
-    pub const fn is_transactional(self) -> bool {
+    pub(crate) const fn is_transactional(self) -> bool {
         self.0 & TRANSACTIONAL_BIT != 0
     }
 
     /// Returns whether the batch holds control records.
     #[must_use]
-    pub const fn is_control(self) -> bool {
+    pub(crate) const fn is_control(self) -> bool {
         self.0 & CONTROL_BIT != 0
     }
 
@@ -163,13 +163,13 @@ impl Attributes {
 
     /// Returns a copy with the given codec.
     #[must_use]
-    pub fn with_compression(self, codec: Compression) -> Self {
+    pub(crate) fn with_compression(self, codec: Compression) -> Self {
         Self((self.0 & !COMPRESSION_MASK) | i16::from(codec.id()))
     }
 
     /// Returns a copy with the given timestamp type.
     #[must_use]
-    pub const fn with_timestamp_type(self, timestamp_type: TimestampType) -> Self {
+    pub(crate) const fn with_timestamp_type(self, timestamp_type: TimestampType) -> Self {
         match timestamp_type {
             TimestampType::CreateTime => Self(self.0 & !TIMESTAMP_TYPE_BIT),
             TimestampType::LogAppendTime => Self(self.0 | TIMESTAMP_TYPE_BIT),

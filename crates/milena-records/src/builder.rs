@@ -132,7 +132,7 @@ impl BatchBuilder {
 
     /// Returns the number of records appended so far.
     #[must_use]
-    pub const fn record_count(&self) -> i32 {
+    pub(crate) const fn record_count(&self) -> i32 {
         self.header.record_count
     }
 

@@ -16,16 +16,16 @@ pub const HEAD_LEN: usize = 16;
 /// Position of the attributes, which are the first bytes that the CRC covers.
 pub const CRC_START: usize = 21;
 /// Minimum value of the length field for magic 2.
-pub const MIN_BATCH_LENGTH: i32 = 49;
+pub(crate) const MIN_BATCH_LENGTH: i32 = 49;
 /// The largest value of a length field, which is an `i32`.
 pub const MAX_LENGTH: usize = 0x7fff_ffff;
 /// The magic byte of the current format.
 pub const MAGIC_V2: i8 = 2;
 
 /// Producer ID of a non-idempotent producer.
-pub const NO_PRODUCER_ID: i64 = -1;
+pub(crate) const NO_PRODUCER_ID: i64 = -1;
 /// Producer epoch of a non-idempotent producer.
-pub const NO_PRODUCER_EPOCH: i16 = -1;
+pub(crate) const NO_PRODUCER_EPOCH: i16 = -1;
 /// Sequence number of a non-idempotent producer.
 pub const NO_SEQUENCE: i32 = -1;
 /// Timestamp of a record or batch that has none.

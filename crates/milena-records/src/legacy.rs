@@ -16,7 +16,8 @@ mod up;
 
 pub use down::down_convert;
 pub use format::MessageFormat;
-pub use message::{Message, MessageSet};
+pub(crate) use message::Message;
+pub(crate) use message::MessageSet;
 pub use up::up_convert;
 
 pub(crate) use message::check_message;

@@ -20,7 +20,7 @@ mod crc;
 pub mod deletion;
 mod error;
 mod header;
-pub mod legacy;
+mod legacy;
 mod memory;
 mod reader;
 mod record;
@@ -30,8 +30,7 @@ mod validate;
 pub mod varint;
 
 pub use attributes::{
-    Attributes, COMPRESSION_MASK, CONTROL_BIT, Codec, Compression, DELETE_HORIZON_BIT, TIMESTAMP_TYPE_BIT,
-    TRANSACTIONAL_BIT, TimestampType,
+    Attributes, CONTROL_BIT, Codec, Compression, DELETE_HORIZON_BIT, TRANSACTIONAL_BIT, TimestampType,
 };
 pub use batch_records::{BatchRecords, RecordIter};
 pub use batches::{Batch, Batches, Frame, entry_len, magic_of};
@@ -39,9 +38,9 @@ pub use builder::BatchBuilder;
 pub use crc::{BatchChecksum, crc32c};
 pub use error::{Fault, KafkaError, RecordsError};
 pub use header::{
-    BatchHeader, CRC_START, HEAD_LEN, HEADER_LEN, LOG_OVERHEAD, MAGIC_V2, MAX_LENGTH, MIN_BATCH_LENGTH,
-    NO_PARTITION_LEADER_EPOCH, NO_PRODUCER_EPOCH, NO_PRODUCER_ID, NO_SEQUENCE, NO_TIMESTAMP, PREFIX_LEN,
-    head_with, increment_sequence, restamped_header,
+    BatchHeader, CRC_START, HEAD_LEN, HEADER_LEN, LOG_OVERHEAD, MAGIC_V2, MAX_LENGTH,
+    NO_PARTITION_LEADER_EPOCH, NO_SEQUENCE, NO_TIMESTAMP, PREFIX_LEN, head_with, increment_sequence,
+    restamped_header,
 };
 pub use legacy::{MessageFormat, down_convert, up_convert};
 pub use memory::{BatchMemory, limit_batch_memory};

@@ -19,17 +19,6 @@ pub struct Headers<'a> {
     encoded: Reader<'a>,
 }
 
-impl Headers<'_> {
-    /// No headers.
-    pub const EMPTY: Self = Self { count: 0, encoded: Reader::new(&[]) };
-
-    /// Returns whether no headers remain.
-    #[must_use]
-    pub const fn is_empty(&self) -> bool {
-        self.count == 0
-    }
-}
-
 impl<'a> Iterator for Headers<'a> {
     type Item = Header<'a>;
 

@@ -74,7 +74,7 @@ impl RefusedRecords {
 
     /// Returns the error code for the whole batch.
     #[must_use]
-    pub const fn kafka_error(&self) -> KafkaError {
+    pub(crate) const fn kafka_error(&self) -> KafkaError {
         if self.has_timestamp_error { KafkaError::InvalidTimestamp } else { KafkaError::InvalidRecord }
     }
 
@@ -82,7 +82,7 @@ impl RefusedRecords {
     ///
     /// # Errors
     /// Returns `self` if any record was rejected.
-    pub fn none(self) -> Result<(), RefusedRecords> {
+    pub(crate) fn none(self) -> Result<(), RefusedRecords> {
         if self.total == 0 { Ok(()) } else { Err(self) }
     }
 }

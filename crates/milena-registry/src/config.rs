@@ -10,9 +10,9 @@ use crate::{
 };
 
 /// Field name of the compatibility level in `_schemas` and in GET responses. PUT uses [`LEVEL_IN_UPDATES`].
-pub const LEVEL: &str = "compatibilityLevel";
+pub(crate) const LEVEL: &str = "compatibilityLevel";
 /// Field name of the compatibility level in a PUT request and its response.
-pub const LEVEL_IN_UPDATES: &str = "compatibility";
+pub(crate) const LEVEL_IN_UPDATES: &str = "compatibility";
 
 #[derive(Clone, Copy)]
 enum Kind {
@@ -43,11 +43,11 @@ const FIELDS: [(&str, Kind); 13] = [
 
 /// The fields of a CONFIG record in `_schemas`, including fields that only a newer registry supports.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Config(pub Map<String, Value>);
+pub(crate) struct Config(pub Map<String, Value>);
 
 impl Config {
     /// Reads the config from a record's value.
-    pub fn read(value: &Value) -> Config {
+    pub(crate) fn read(value: &Value) -> Config {
         let mut fields = value.as_object().cloned().unwrap_or_default();
         fields
             .retain(|name, value| !value.is_null() && !matches!(name.as_str(), "subject" | "offset" | "ts"));
@@ -55,7 +55,7 @@ impl Config {
     }
 
     /// Applies a PUT body. An absent field is kept, and a null field is removed.
-    pub fn updated(mut self, body: &Value) -> Result<Config> {
+    pub(crate) fn updated(mut self, body: &Value) -> Result<Config> {
         // Also accept the field `compatibilityLevel`. GET responses use that name, and clients may send such
         // a response back in a PUT.
         if let Some(given) = field(body, LEVEL).filter(|_| body.get(LEVEL_IN_UPDATES).is_none()) {
@@ -72,24 +72,24 @@ impl Config {
     }
 
     /// Returns the compatibility level, or BACKWARD if it is not set.
-    pub fn level(&self) -> Level {
+    pub(crate) fn level(&self) -> Level {
         self.text(LEVEL).and_then(Level::from_name).unwrap_or_default()
     }
 
     /// Returns whether the config adds metadata or rules to new versions.
-    pub fn has_defaults_or_overrides(&self) -> bool {
+    pub(crate) fn has_defaults_or_overrides(&self) -> bool {
         FIELDS
             .iter()
             .any(|(name, kind)| matches!(kind, Kind::Metadata | Kind::Rules) && self.0.contains_key(*name))
     }
 
     /// Returns a string field, unless it is empty.
-    pub fn text(&self, name: &str) -> Option<&str> {
+    pub(crate) fn text(&self, name: &str) -> Option<&str> {
         self.0.get(name)?.as_str().filter(|text| !text.is_empty())
     }
 
     /// Returns a boolean field.
-    pub fn flag(&self, name: &str) -> Option<bool> {
+    pub(crate) fn flag(&self, name: &str) -> Option<bool> {
         self.0.get(name)?.as_bool()
     }
 }
@@ -125,7 +125,7 @@ fn invalid_level() -> Error {
 
 /// The mode of a subject or context, which decides what changes it accepts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Mode {
+pub(crate) enum Mode {
     /// Accepts all changes.
     #[default]
     ReadWrite,
@@ -139,7 +139,7 @@ pub enum Mode {
 
 impl Mode {
     /// Returns the mode's name in `_schemas` and in the REST API.
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Mode::ReadWrite => "READWRITE",
             Mode::ReadOnly => "READONLY",
@@ -149,7 +149,7 @@ impl Mode {
     }
 
     /// Parses a mode name, ignoring case.
-    pub fn from_name(name: &str) -> Option<Mode> {
+    pub(crate) fn from_name(name: &str) -> Option<Mode> {
         let all = [Mode::ReadWrite, Mode::ReadOnly, Mode::ReadOnlyOverride, Mode::Import];
         all.into_iter().find(|mode| mode.name().eq_ignore_ascii_case(name))
     }

@@ -10,7 +10,7 @@ use crate::{
 };
 
 /// Metadata property that holds the version number, for clients that pin a version.
-pub const VERSION_PROPERTY: &str = "confluent:version";
+pub(crate) const VERSION_PROPERTY: &str = "confluent:version";
 
 /// The lists in a rule set, each with the modes that its rules may have.
 const RULE_LISTS: [(&str, [&str; 3]); 3] = [
@@ -24,7 +24,7 @@ const RULE_FIELDS: [&str; 11] =
     ["name", "doc", "kind", "mode", "type", "tags", "params", "expr", "onSuccess", "onFailure", "disabled"];
 
 /// Returns metadata in canonical form: sorted, and without empty fields.
-pub fn read_metadata(given: &Value) -> Result<Value> {
+pub(crate) fn read_metadata(given: &Value) -> Result<Value> {
     let tags = map_values(given, "tags", &|tags, name| string_set(tags, name))?;
     let properties = map_values(given, "properties", &scalar)?;
     Ok(without_empty(
@@ -33,7 +33,7 @@ pub fn read_metadata(given: &Value) -> Result<Value> {
 }
 
 /// Returns a rule set in canonical form, with the defaults of its rules filled in.
-pub fn read_rules(given: &Value) -> Result<Value> {
+pub(crate) fn read_rules(given: &Value) -> Result<Value> {
     let mut rules = Map::new();
     for (name, _) in RULE_LISTS {
         rules.insert(name.to_owned(), list(given, name)?.iter().map(read_rule).collect::<Result<_>>()?);
@@ -59,7 +59,7 @@ fn read_rule(given: &Value) -> Result<Value> {
 }
 
 /// Rejects data contract rules that no client could run.
-pub fn check_rules(rules: &Value) -> Result<()> {
+pub(crate) fn check_rules(rules: &Value) -> Result<()> {
     let mut names = std::collections::BTreeSet::new();
     for (group, modes) in RULE_LISTS {
         for rule in list(rules, group)? {
@@ -86,13 +86,13 @@ pub fn check_rules(rules: &Value) -> Result<()> {
 }
 
 /// Returns whether a rule set contains a rule of type `kind`.
-pub fn has_rule_type(rules: &Value, kind: &str) -> bool {
+pub(crate) fn has_rule_type(rules: &Value, kind: &str) -> bool {
     let mut all = RULE_LISTS.iter().flat_map(|(group, _)| list(rules, group).unwrap_or_default());
     all.any(|rule| rule.get("type").is_some_and(|own| own == kind))
 }
 
 /// Merges two metadata objects or two rule sets. Entries of `over` replace entries with the same name.
-pub fn merge(under: Option<Value>, over: Option<&Value>) -> Option<Value> {
+pub(crate) fn merge(under: Option<Value>, over: Option<&Value>) -> Option<Value> {
     let (Some(Value::Object(merged)), Some(Value::Object(entries))) = (&under, over) else {
         return over.cloned().or(under);
     };
@@ -117,12 +117,12 @@ pub fn merge(under: Option<Value>, over: Option<&Value>) -> Option<Value> {
 }
 
 /// Returns the metadata property `name`.
-pub fn property<'a>(metadata: Option<&'a Value>, name: &str) -> Option<&'a str> {
+pub(crate) fn property<'a>(metadata: Option<&'a Value>, name: &str) -> Option<&'a str> {
     metadata?.get("properties")?.get(name)?.as_str()
 }
 
 /// Returns the metadata without [`VERSION_PROPERTY`], or an empty value if there is no metadata.
-pub fn without_version(metadata: Option<&Value>) -> Value {
+pub(crate) fn without_version(metadata: Option<&Value>) -> Value {
     let mut metadata = metadata.cloned().unwrap_or_else(|| json!({}));
     if let Some(Value::Object(properties)) = metadata.get_mut("properties") {
         properties.remove(VERSION_PROPERTY);
@@ -132,7 +132,7 @@ pub fn without_version(metadata: Option<&Value>) -> Value {
 
 /// Adds metadata and rules to the MD5 digest that becomes a schema's GUID, with the same bytes as Confluent's
 /// registry.
-pub fn hash(digest: &mut Md5, metadata: Option<&Value>, rules: Option<&Value>) {
+pub(crate) fn hash(digest: &mut Md5, metadata: Option<&Value>, rules: Option<&Value>) {
     if let Some(metadata) = metadata {
         digest.update([1]);
         hash_fields(digest, metadata, &["tags", "properties", "sensitive"]);
@@ -166,7 +166,7 @@ fn hash_value(digest: &mut Md5, value: &Value) {
 }
 
 /// Removes null and empty fields from an object, as Confluent's registry does.
-pub fn without_empty(mut object: Value) -> Value {
+pub(crate) fn without_empty(mut object: Value) -> Value {
     if let Value::Object(fields) = &mut object {
         fields.retain(|_, value| match value {
             Value::Null => false,

@@ -16,7 +16,7 @@ use crate::{
 };
 
 /// The version number that means "latest".
-pub const LATEST: i32 = -1;
+pub(crate) const LATEST: i32 = -1;
 /// Limits on the depth of references and on the number of schemas that they reach.
 const MAX_REFERENCE_DEPTH: usize = 100;
 const MAX_REFERENCES: usize = 2000;
@@ -28,7 +28,7 @@ const BYTES_PER_ENTRY: usize = 256;
 
 /// A reference to a version of another subject.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Reference {
+pub(crate) struct Reference {
     /// The name that the referring schema uses for the referenced one: an Avro type name, a Protobuf import
     /// path or a `$ref` URL.
     pub name: String,
@@ -39,7 +39,7 @@ pub struct Reference {
 
 /// The content that a schema ID identifies: the schema's type, text, references, metadata and rules.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Definition {
+pub(crate) struct Definition {
     /// The `schemaType`. A topic migrated from another registry may contain types that a plugin added.
     pub kind: String,
     pub text: String,
@@ -50,7 +50,7 @@ pub struct Definition {
 
 impl Definition {
     /// Reads a definition from a request body or a record value.
-    pub fn read(object: &Value) -> Result<Definition> {
+    pub(crate) fn read(object: &Value) -> Result<Definition> {
         let kind = text(object, "schemaType")?.filter(|kind| !kind.is_empty()).unwrap_or("AVRO");
         let in_quotes = |_| invalid("'schema' must be a string: encode the schema's JSON as a JSON string");
         Ok(Definition {
@@ -63,7 +63,7 @@ impl Definition {
     }
 
     /// Returns the JSON fields that represent this definition in REST responses and in `_schemas` records.
-    pub fn to_fields(&self) -> Map<String, Value> {
+    pub(crate) fn to_fields(&self) -> Map<String, Value> {
         let reference =
             |one: &Reference| json!({"name": one.name, "subject": one.subject, "version": one.version});
         let references =
@@ -82,7 +82,7 @@ impl Definition {
 
     /// Computes the GUID the same way as Confluent's registry, because GUIDs in record headers must stay valid after a
     /// migration.
-    pub fn guid(&self) -> u128 {
+    pub(crate) fn guid(&self) -> u128 {
         let mut digest = Md5::new_with_prefix(&self.text);
         for reference in &self.references {
             digest.update(&reference.name);
@@ -95,7 +95,7 @@ impl Definition {
 
     /// Parses the definition as a schema of `subject`. If `include_deleted` is set, it may refer to soft-deleted
     /// versions.
-    pub fn parse(&self, registry: &Registry, subject: &str, include_deleted: bool) -> Result<Schema> {
+    pub(crate) fn parse(&self, registry: &Registry, subject: &str, include_deleted: bool) -> Result<Schema> {
         let unknown = || invalid(format!("Invalid schema type {}: use AVRO, JSON or PROTOBUF", self.kind));
         let format = Format::from_name(&self.kind).ok_or_else(unknown)?;
         let mut resolver = Resolver {
@@ -115,7 +115,7 @@ impl Definition {
     ///
     /// For Avro, the hash ignores the order of properties. It is also the same whether a type is referenced
     /// or inlined, because generated classes inline all referenced types.
-    pub fn text_hash(&self, schema: &Schema, canonical: &str) -> u128 {
+    pub(crate) fn text_hash(&self, schema: &Schema, canonical: &str) -> u128 {
         if self.kind != Format::Avro.name() {
             return hash_text(canonical);
         }
@@ -125,18 +125,18 @@ impl Definition {
     }
 
     /// Returns the error that rejects this schema.
-    pub fn invalid(&self, error: &milena_schemas::Error) -> Error {
+    pub(crate) fn invalid(&self, error: &milena_schemas::Error) -> Error {
         invalid(format!("Invalid schema of type {}, details: {error}", self.kind))
     }
 }
 
 /// Returns an "invalid schema" error.
-pub fn invalid(message: impl std::fmt::Display) -> Error {
+pub(crate) fn invalid(message: impl std::fmt::Display) -> Error {
     Error::new(Error::INVALID_SCHEMA, message)
 }
 
 /// Returns the error for a reference to a version that does not exist.
-pub fn missing_reference(subject: &str, version: i32) -> Error {
+pub(crate) fn missing_reference(subject: &str, version: i32) -> Error {
     invalid(format!(
         "Invalid schema: No schema reference found for subject \"{subject}\" and version {version}"
     ))
@@ -192,7 +192,7 @@ impl<'a> Resolver<'a> {
 
 /// One version of a subject.
 #[derive(Clone, Debug)]
-pub struct Version {
+pub(crate) struct Version {
     pub subject: std::sync::Arc<str>,
     pub number: i32,
     pub id: i32,
@@ -208,7 +208,7 @@ pub struct Version {
 
 /// The cached results of parsing a stored schema.
 #[derive(Clone, Debug)]
-pub struct Summary {
+pub(crate) struct Summary {
     /// A hash that is equal for schema texts that count as the same version. See [`Definition::text_hash`].
     pub text_hash: u128,
     /// The Avro record name, the JSON Schema title, or the name of the first Protobuf message.
@@ -217,7 +217,7 @@ pub struct Summary {
 
 impl Version {
     /// Parses the schema with its references.
-    pub fn parse(&self, registry: &Registry) -> Result<Schema> {
+    pub(crate) fn parse(&self, registry: &Registry) -> Result<Schema> {
         self.definition.parse(registry, &self.subject, true)
     }
 
@@ -236,7 +236,7 @@ impl Version {
 
     /// Returns the schema's text hash and type name, which are computed on first use. Returns `None` if the
     /// schema cannot be parsed.
-    pub fn summary(&self, registry: &Registry) -> Option<&Summary> {
+    pub(crate) fn summary(&self, registry: &Registry) -> Option<&Summary> {
         if let Some(known) = self.summary.get() {
             return Some(known);
         }
@@ -247,7 +247,7 @@ impl Version {
     }
 
     /// Returns the JSON fields that represent this version in REST responses and in `_schemas` records.
-    pub fn to_fields(&self) -> Map<String, Value> {
+    pub(crate) fn to_fields(&self) -> Map<String, Value> {
         let mut fields = self.definition.to_fields();
         fields.insert("subject".to_owned(), (*self.subject).into());
         fields.insert("version".to_owned(), self.number.into());
@@ -258,6 +258,6 @@ impl Version {
 }
 
 /// Returns the MD5 hash of `text`.
-pub fn hash_text(text: &str) -> u128 {
+pub(crate) fn hash_text(text: &str) -> u128 {
     u128::from_be_bytes(Md5::digest(text).into())
 }

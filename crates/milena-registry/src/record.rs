@@ -33,7 +33,7 @@ pub(crate) enum Key<'a> {
 
 impl<'a> Key<'a> {
     /// Parses a key. Returns `None` for an unknown key type.
-    pub fn read(key: &'a Value) -> Option<Key<'a>> {
+    pub(crate) fn read(key: &'a Value) -> Option<Key<'a>> {
         let subject = text(key, "subject").ok()?.unwrap_or_default();
         Some(match text(key, "keytype").ok()?? {
             "SCHEMA" => Key::Schema(subject, number(key, "version").ok()??),
@@ -48,7 +48,7 @@ impl<'a> Key<'a> {
     }
 
     /// Serializes the key for `_schemas`.
-    pub fn serialize(self) -> String {
+    pub(crate) fn serialize(self) -> String {
         let of_subject = |kind: &str, subject: &str| match subject {
             "" => format!(r#"{{"keytype":"{kind}","magic":0}}"#),
             _ => format!(r#"{{"keytype":"{kind}","subject":{},"magic":0}}"#, json!(subject)),
@@ -72,7 +72,7 @@ impl<'a> Key<'a> {
     }
 
     /// Returns a `_schemas` record with this key and the given JSON value.
-    pub fn with(self, value: impl Into<Value>) -> Record {
+    pub(crate) fn with(self, value: impl Into<Value>) -> Record {
         Record { key: self.serialize(), value: Some(value.into().to_string()) }
     }
 }

@@ -4,14 +4,14 @@
 use crate::error::{Error, Result};
 
 /// The context of names without a prefix.
-pub const DEFAULT_CONTEXT: &str = ".";
+pub(crate) const DEFAULT_CONTEXT: &str = ".";
 /// The reserved subject name under which the registry-wide config and mode are stored.
-pub const ALL_CONTEXTS: &str = ":.__GLOBAL:";
+pub(crate) const ALL_CONTEXTS: &str = ":.__GLOBAL:";
 /// The prefix that matches every context in a search.
-pub const ANY_CONTEXT: &str = ":*:";
+pub(crate) const ANY_CONTEXT: &str = ":*:";
 
 /// Splits a subject into its context and its name within the context.
-pub fn split(subject: &str) -> (&str, &str) {
+pub(crate) fn split(subject: &str) -> (&str, &str) {
     match subject.strip_prefix(':').filter(|rest| rest.starts_with('.')) {
         Some(rest) => rest.split_once(':').unwrap_or((rest, "")),
         None => (DEFAULT_CONTEXT, subject),
@@ -19,28 +19,28 @@ pub fn split(subject: &str) -> (&str, &str) {
 }
 
 /// Returns the context of a subject.
-pub fn context_of(subject: &str) -> &str {
+pub(crate) fn context_of(subject: &str) -> &str {
     split(subject).0
 }
 
 /// Returns the qualified name of a subject in `context`.
-pub fn join(context: &str, name: &str) -> String {
+pub(crate) fn join(context: &str, name: &str) -> String {
     if context == DEFAULT_CONTEXT { name.to_owned() } else { format!(":{context}:{name}") }
 }
 
 /// Returns the qualified name of a subject. `context` applies only if the subject has no context prefix.
-pub fn qualify(context: &str, subject: &str) -> String {
+pub(crate) fn qualify(context: &str, subject: &str) -> String {
     let (own, name) = split(subject);
     join(if subject.starts_with(":.") { own } else { context }, name)
 }
 
 /// Returns whether the name refers to a whole context.
-pub fn is_context(subject: &str) -> bool {
+pub(crate) fn is_context(subject: &str) -> bool {
     split(subject).1.is_empty()
 }
 
 /// Returns whether `scope`, which is a subject or a context, includes `subject`.
-pub fn covers(scope: &str, subject: &str) -> bool {
+pub(crate) fn covers(scope: &str, subject: &str) -> bool {
     scope == subject
         || scope == ALL_CONTEXTS
         || (is_context(scope) && context_of(scope) == context_of(subject))
@@ -53,12 +53,12 @@ pub fn topic_of(subject: &str) -> &str {
 }
 
 /// Rejects names that Confluent's registry reserves, and names with control characters.
-pub fn check_name(subject: &str) -> Result<()> {
+pub(crate) fn check_name(subject: &str) -> Result<()> {
     let is_reserved = matches!(split(subject).1, "__GLOBAL" | "__EMPTY") || subject.starts_with(ANY_CONTEXT);
     if is_reserved || subject.chars().any(char::is_control) { Err(invalid(subject)) } else { Ok(()) }
 }
 
 /// Returns the error for an invalid subject name.
-pub fn invalid(subject: &str) -> Error {
+pub(crate) fn invalid(subject: &str) -> Error {
     Error::new(Error::INVALID_SUBJECT, format!("The specified subject '{subject}' is not a valid subject."))
 }

@@ -40,7 +40,7 @@ impl ProduceVersion {
 }
 
 /// A validated batch.
-pub struct AcceptedBatch {
+pub(crate) struct AcceptedBatch {
     /// The batch's bytes, still with the producer's header.
     pub bytes: Bytes,
     /// The header to store. The log fills in the offset and leader epoch.
@@ -49,13 +49,13 @@ pub struct AcceptedBatch {
 
 impl AcceptedBatch {
     /// Returns the batch in the form that the log appends.
-    pub fn batch(&self) -> Batch<'_> {
+    pub(crate) fn batch(&self) -> Batch<'_> {
         Batch { header: self.header, bytes: &self.bytes }
     }
 }
 
 /// Returns whether [`accept`] may take too long for a request thread.
-pub fn is_long(records: &[u8], config: &TopicConfig) -> bool {
+pub(crate) fn is_long(records: &[u8], config: &TopicConfig) -> bool {
     if records.len() <= LONG_CONVERSION_BYTES {
         return false;
     }
@@ -72,7 +72,7 @@ pub fn is_long(records: &[u8], config: &TopicConfig) -> bool {
 ///
 /// # Errors
 /// Fails for records that Kafka also rejects.
-pub fn accept(
+pub(crate) fn accept(
     records: Bytes,
     config: &TopicConfig,
     version: ProduceVersion,

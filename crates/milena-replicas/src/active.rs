@@ -34,7 +34,7 @@ pub(super) struct ActiveList {
 
 impl ActiveList {
     /// Makes `partition` report its changes to this list instead of any other. It starts as active.
-    pub fn track(self: &Arc<Self>, partition: &Arc<Partition>) {
+    pub(crate) fn track(self: &Arc<Self>, partition: &Arc<Partition>) {
         let mut tracked = partition.replica.lock();
         if tracked.list.as_ptr() != Arc::as_ptr(self) {
             tracked.list = Arc::downgrade(self);
@@ -45,7 +45,7 @@ impl ActiveList {
     }
 
     /// Returns the listed replicas. Only those that need further checks stay in the list.
-    pub fn take(&self) -> ActiveReplicas {
+    pub(crate) fn take(&self) -> ActiveReplicas {
         let listed = std::mem::take(&mut *self.active.lock());
         let mut active = ActiveReplicas::default();
         for partition in listed.iter().filter_map(Weak::upgrade) {
@@ -56,7 +56,7 @@ impl ActiveList {
     }
 
     /// Returns the replicas that must not lead because they lack committed records.
-    pub fn incomplete(&self) -> Vec<Arc<Partition>> {
+    pub(crate) fn incomplete(&self) -> Vec<Arc<Partition>> {
         let resigned: Vec<_> = self.resigned.lock().iter().filter_map(Weak::upgrade).collect();
         resigned.into_iter().filter(|partition| partition.replica.lock().is_incomplete()).collect()
     }
@@ -76,12 +76,12 @@ pub(super) struct TrackedReplica {
 
 impl TrackedReplica {
     /// Wraps `replica`. Changes are reported from [`ActiveList::track`] on.
-    pub fn new(replica: Replica) -> TrackedReplica {
+    pub(crate) fn new(replica: Replica) -> TrackedReplica {
         TrackedReplica { replica, partition: Weak::new(), list: Weak::new(), is_listed: false, led_in: None }
     }
 
     /// Makes [`ActiveList::incomplete`] check this replica.
-    pub fn mark_resigned(&self) {
+    pub(crate) fn mark_resigned(&self) {
         if let Some(list) = self.list.upgrade() {
             let mut resigned = list.resigned.lock();
             resigned.retain(|other| other.strong_count() > 0 && !other.ptr_eq(&self.partition));

@@ -5,11 +5,12 @@ mod read_checks;
 use std::ops::Range;
 
 use kafka_protocol::ResponseError;
+use milena_isolation::watched;
 use milena_replication::Lineage;
 use milena_storage::StorageError;
 
 use self::read_checks::ReadChecks;
-use crate::{Partition, PartitionError, clock, stalls::watched};
+use crate::{Partition, PartitionError, clock};
 
 static READS: ReadChecks = ReadChecks::new();
 

@@ -78,7 +78,7 @@ impl PartitionError {
     }
 
     /// Converts a storage error.
-    pub fn storage(partition: i32, error: &StorageError) -> PartitionError {
+    pub(crate) fn storage(partition: i32, error: &StorageError) -> PartitionError {
         let code = match error {
             StorageError::Records(error) => return PartitionError::records(partition, error),
             StorageError::Producer(error) => producer_code(error),

@@ -3,6 +3,7 @@
 use std::sync::{Arc, atomic::Ordering};
 
 use milena_crds::partition::{Member, PartitionKey};
+use milena_isolation::{aside, watched};
 use milena_protocol::Records;
 use milena_records::deletion;
 use milena_replication::{
@@ -16,10 +17,7 @@ use super::{
     Partition, Waiter, follower_slots::FollowerSlot, log_start, log_view::DiskLogView,
     read::file_backed_records,
 };
-use crate::{
-    clock,
-    stalls::{aside, watched},
-};
+use crate::clock;
 
 /// Maximum size in bytes of records that are copied into memory for a follower. For such small reads, copying
 /// is cheaper than the system calls for sending from a file.

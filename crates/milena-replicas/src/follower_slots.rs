@@ -117,14 +117,14 @@ impl FollowerSlot {
 
 /// The replication sessions that follow one partition.
 #[derive(Debug, Default)]
-pub struct FollowerSlots {
+pub(crate) struct FollowerSlots {
     any: AtomicBool,
     list: Mutex<Vec<Weak<FollowerSlot>>>,
 }
 
 impl FollowerSlots {
     /// Adds a follower's replication session. It is dropped from the list once it ends.
-    pub fn add(&self, follower: &Arc<FollowerSlot>) {
+    pub(crate) fn add(&self, follower: &Arc<FollowerSlot>) {
         let mut list = self.list.lock();
         list.retain(|follower| follower.strong_count() > 0);
         list.push(Arc::downgrade(follower));
@@ -132,7 +132,7 @@ impl FollowerSlots {
     }
 
     /// Returns the log start offset that the follower last reported, or -1 if it has not reported one.
-    pub fn log_start_of(&self, follower: i32) -> i64 {
+    pub(crate) fn log_start_of(&self, follower: i32) -> i64 {
         let list = self.list.lock();
         let its = list.iter().filter_map(Weak::upgrade).filter(|slot| slot.follower == follower);
         its.map(|slot| slot.log_start.load(Ordering::Acquire)).max().unwrap_or(-1)
@@ -140,7 +140,7 @@ impl FollowerSlots {
 
     /// Calls `action` on this partition's [`FollowerSlot`] in every replication session, for example to signal
     /// new records to all followers.
-    pub fn each(&self, action: impl Fn(&FollowerSlot)) {
+    pub(crate) fn each(&self, action: impl Fn(&FollowerSlot)) {
         if self.any.load(Ordering::Acquire) {
             self.list.lock().iter().filter_map(Weak::upgrade).for_each(|follower| action(&follower));
         }

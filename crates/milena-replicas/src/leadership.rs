@@ -6,12 +6,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 /// The range of consecutive leader epochs, up to the current one, in which this broker has led. No other
 /// broker led in between, so nothing appended in these epochs was truncated.
 #[derive(Debug, Default)]
-pub struct LeadershipEpochs(AtomicU64);
+pub(crate) struct LeadershipEpochs(AtomicU64);
 
 impl LeadershipEpochs {
     /// Records that this broker leads in `epoch`. If it also led in the previous epoch, the range of
     /// uninterrupted leadership is extended. Otherwise a new range starts at `epoch`.
-    pub fn begin(&self, epoch: i32) {
+    pub(crate) fn begin(&self, epoch: i32) {
         let since = self.epochs().filter(|(_, last)| last.checked_add(1) == Some(epoch));
         let since = since.map_or(epoch, |(since, _)| since);
         let (since, last) = (u64::from(since.unsigned_abs()), u64::from(epoch.unsigned_abs()));
@@ -21,25 +21,25 @@ impl LeadershipEpochs {
     /// Prepares for the new leader epoch `epoch`. Unless this broker led in the epoch directly before it,
     /// marks the broker as no longer leading, because another broker may have led in between. Call this
     /// before requests can see any state of the new epoch.
-    pub fn end_before(&self, epoch: i32) {
+    pub(crate) fn end_before(&self, epoch: i32) {
         if self.epochs().is_some_and(|(_, last)| last.checked_add(1) != Some(epoch)) {
             self.end();
         }
     }
 
     /// Marks this broker as no longer leading. Returns whether it was the leader.
-    pub fn end(&self) -> bool {
+    pub(crate) fn end(&self) -> bool {
         self.0.swap(0, Ordering::AcqRel) != 0
     }
 
     /// Returns whether this broker is the leader.
-    pub fn is_leader(&self) -> bool {
+    pub(crate) fn is_leader(&self) -> bool {
         self.0.load(Ordering::Acquire) != 0
     }
 
     /// Returns whether this broker has led without interruption since `epoch`. Completing a reassignment
     /// raises the epoch without changing the leader, and must not fail pending writes.
-    pub fn covers(&self, epoch: i32) -> bool {
+    pub(crate) fn covers(&self, epoch: i32) -> bool {
         self.epochs().is_some_and(|(since, last)| (since..=last).contains(&epoch))
     }
 

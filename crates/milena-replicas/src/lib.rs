@@ -43,7 +43,6 @@ mod recovery_reports;
 mod remote;
 mod role;
 mod scanner;
-pub mod stalls;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 mod tiers;

@@ -4,11 +4,12 @@
 use std::{fs, io::Write as _, sync::atomic::Ordering};
 
 use milena_crds::names::SHARE_STATE_TOPIC;
+use milena_isolation::aside;
 use milena_records::crc32c;
 use milena_storage::{Log, OpenMode, StorageError};
 use tracing::{info, warn};
 
-use crate::{Partition, stalls::aside};
+use crate::Partition;
 
 /// File in the log's directory that holds the offset and a checksum. Earlier releases wrote only the offset. They
 /// remove a file that has a checksum, so they never leave it outdated.

@@ -4,7 +4,7 @@ use milena_replication::LogView;
 use milena_storage::LogReader;
 
 /// A [`LogView`] of a log on disk.
-pub struct DiskLogView<'a>(pub &'a LogReader);
+pub(crate) struct DiskLogView<'a>(pub &'a LogReader);
 
 impl LogView for DiskLogView<'_> {
     fn log_start(&self) -> i64 {

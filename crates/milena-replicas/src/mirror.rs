@@ -11,12 +11,13 @@ use kafka_protocol::ResponseError;
 use milena_config::TopicConfig;
 use milena_coordinators::transactions::Placeholder;
 use milena_crds::partition::PartitionState;
+use milena_isolation::watched;
 use milena_records::BatchHeader;
 use milena_storage::{Log, LogConfig, Origin, StorageError, producer::ProducerState};
 use parking_lot::Mutex;
 
 use super::{Partition, PartitionError, follower_slots::FollowerSlot, log_start};
-use crate::{clock, stalls::watched};
+use crate::clock;
 
 /// Which client writes are paused during a mirror's failback.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -44,17 +44,17 @@ pub(super) struct Doubts(Mutex<BTreeMap<(i64, i64), Doubt>>);
 
 impl Doubts {
     /// Doubts every open transaction of a log that was just opened.
-    pub fn of(log: &Log) -> Doubts {
+    pub(crate) fn of(log: &Log) -> Doubts {
         Doubts(Mutex::new(log.producers().open_transactions().map(|key| (key, Doubt::Unconfirmed)).collect()))
     }
 
     /// Doubts every open transaction of a log that has taken records from the bucket.
-    pub fn renew(&self, log: &Log) {
+    pub(crate) fn renew(&self, log: &Log) {
         *self.0.lock() = Doubts::of(log).0.into_inner();
     }
 
     /// Returns the producer's open transaction with its doubt.
-    pub fn describe(&self, log: &Log, producer_id: i64) -> Option<OpenTransaction> {
+    pub(crate) fn describe(&self, log: &Log, producer_id: i64) -> Option<OpenTransaction> {
         let state = log.producers().describe(producer_id)?;
         let first_offset = state.current_txn_first_offset?;
         Some(OpenTransaction {
@@ -67,7 +67,7 @@ impl Doubts {
     }
 
     /// Drops the doubts about transactions that have ended.
-    pub fn prune(&self, log: &Log) {
+    pub(crate) fn prune(&self, log: &Log) {
         let first_offset = |id| log.producers().describe(id)?.current_txn_first_offset;
         self.0.lock().retain(|(id, first), _| first_offset(*id) == Some(*first));
     }

@@ -31,12 +31,12 @@ impl Partition {
 /// Batches that were rejected for overtaking. Maps each producer ID to the producer epoch and base sequence of
 /// one such batch.
 #[derive(Default)]
-pub struct EarlyBatches(Mutex<HashMap<i64, (i16, i32)>>);
+pub(crate) struct EarlyBatches(Mutex<HashMap<i64, (i16, i32)>>);
 
 impl EarlyBatches {
     /// Returns whether to reject a batch that has overtaken an earlier batch. It is rejected only once: clients
     /// retry in order, so no earlier batch is outstanding if the same batch arrives again.
-    pub fn sends_back(&self, batch: &BatchHeader) -> bool {
+    pub(crate) fn sends_back(&self, batch: &BatchHeader) -> bool {
         let sent = (batch.producer_epoch, batch.base_sequence);
         let mut early = self.0.lock();
         match early.get(&batch.producer_id) {
@@ -57,7 +57,7 @@ impl EarlyBatches {
     }
 
     /// Forgets a producer's rejected batch, because the producer has made progress since.
-    pub fn forget(&self, producer_id: i64) {
+    pub(crate) fn forget(&self, producer_id: i64) {
         self.0.lock().remove(&producer_id);
     }
 }

@@ -6,13 +6,14 @@ use milena_coordinators::{
     Guard, LogRecord,
     transactions::{Marker, Placeholder, PlaceholderKind, Producer},
 };
+use milena_isolation::watched;
 use milena_records::{Batch, BatchBuilder, Header, RecordsError};
 use milena_replication::Replica;
 use milena_storage::{Log, Origin};
 use tracing::warn;
 
 use super::{Acks, Partition, PartitionError, append::AppendOptions, follower_slots::FollowerSlot};
-use crate::{clock, stalls::watched};
+use crate::clock;
 
 impl Partition {
     /// Remembers the transactions that are open in the mirror's source cluster. When mirroring stops at the

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use milena_control::cluster::ClusterImage;
+use milena_isolation::watched;
 use milena_protocol::{FileRange, Records};
 use milena_replication::Leader;
 use milena_storage::{FileSlice, LogReader, StorageError, TimestampOffset, producer::ActiveProducer};
@@ -11,7 +12,6 @@ use super::{Partition, PartitionError};
 use crate::{
     clock,
     empty_batches::{Filter, is_empty_batch},
-    stalls::watched,
 };
 
 /// Size in bytes up to which records are always read into memory, because a copy is cheaper than sending from

@@ -123,7 +123,7 @@ mod tests {
 
     use super::*;
     use crate::{
-        Acks, Reach, stalls,
+        Acks, Reach,
         testing::{ME, TEST_TIMEOUT, leads, one_record},
     };
 
@@ -182,13 +182,15 @@ mod tests {
 
     #[test]
     fn blocked_appends_do_not_starve_the_runtime() {
-        let runtime = stalls::tests::two_threads();
+        let runtime =
+            tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
+        milena_isolation::watch_threads(runtime.handle().clone()).unwrap();
         let partition = Arc::new(leads(4));
         let writes = partition.log.lock();
         for _ in 0..4 {
             let partition = partition.clone();
             runtime.spawn(async move { partition.write_test_batch(&one_record()) });
-            stalls::tests::until_noticed();
+            crate::testing::until("a thread waits", milena_isolation::is_disk_slow);
         }
         let (done, all_done) = mpsc::channel();
         runtime.spawn(async move { done.send(()) });

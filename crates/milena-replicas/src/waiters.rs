@@ -27,14 +27,14 @@ impl Waiter {
 
 /// The tasks that wait for one partition.
 #[derive(Debug, Default)]
-pub struct Waiters {
+pub(crate) struct Waiters {
     any: AtomicBool,
     list: Mutex<Vec<Weak<Waiter>>>,
 }
 
 impl Waiters {
     /// Registers a waiter. Finished and duplicate waiters are removed before the list grows.
-    pub fn add(&self, waiter: &Arc<Waiter>) {
+    pub(crate) fn add(&self, waiter: &Arc<Waiter>) {
         let mut list = self.list.lock();
         if list.len() == list.capacity() {
             list.retain(|waiter| waiter.strong_count() > 0);
@@ -49,7 +49,7 @@ impl Waiters {
     }
 
     /// Wakes and removes all waiters.
-    pub fn wake(&self) {
+    pub(crate) fn wake(&self) {
         fence(Ordering::SeqCst);
         if !self.any.load(Ordering::Relaxed) {
             return;

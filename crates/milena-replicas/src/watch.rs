@@ -94,7 +94,7 @@ fn place(slot: u32) -> (usize, u64) {
 
 /// The fetch sessions that watch one partition, each through its [`Mailbox`].
 #[derive(Debug, Default)]
-pub struct Watchers {
+pub(crate) struct Watchers {
     any: AtomicBool,
     list: Mutex<Vec<Watcher>>,
 }
@@ -110,13 +110,13 @@ struct Watcher {
 impl Watchers {
     /// Subscribes a fetch session to this partition. Each change adds `slot`, the partition's number in the
     /// session, to the session's `mailbox`. Earlier changes are not reported, so read after this call.
-    pub fn add(&self, mailbox: &Arc<Mailbox>, slot: u32) {
+    pub(crate) fn add(&self, mailbox: &Arc<Mailbox>, slot: u32) {
         self.push(Watcher { mailbox: Arc::downgrade(mailbox), slot, once: false });
     }
 
     /// Like [`Watchers::add`], but reports only the next change. A busy partition then does not lock
     /// `mailbox` for every append, which matters if all partitions share it.
-    pub fn add_once(&self, mailbox: &Arc<Mailbox>, slot: u32) {
+    pub(crate) fn add_once(&self, mailbox: &Arc<Mailbox>, slot: u32) {
         self.remove(mailbox, slot);
         self.push(Watcher { mailbox: Arc::downgrade(mailbox), slot, once: true });
     }
@@ -135,7 +135,7 @@ impl Watchers {
     }
 
     /// Unsubscribes the fetch session that owns `mailbox` from this partition.
-    pub fn remove(&self, mailbox: &Arc<Mailbox>, slot: u32) {
+    pub(crate) fn remove(&self, mailbox: &Arc<Mailbox>, slot: u32) {
         let mut list = self.list.lock();
         let is_it =
             |watcher: &Watcher| watcher.slot == slot && watcher.mailbox.as_ptr() == Arc::as_ptr(mailbox);
@@ -145,7 +145,7 @@ impl Watchers {
     }
 
     /// Notifies every watching fetch session that the partition has changed.
-    pub fn mark(&self) {
+    pub(crate) fn mark(&self) {
         fence(Ordering::SeqCst);
         if !self.any.load(Ordering::Relaxed) {
             return;

@@ -54,11 +54,6 @@ impl Follower {
         self.leader
     }
 
-    /// Returns the leader epoch.
-    pub fn epoch(&self) -> i32 {
-        self.epoch
-    }
-
     /// Returns the offset below which the local log is known to be committed.
     pub fn high_watermark(&self) -> i64 {
         self.high_watermark

@@ -82,7 +82,7 @@ impl Leader {
     /// Starts leading at the current log end. Returns `None` unless `state` names this broker as the leader
     /// and lists it in the ISR with its current log generation. A different generation means that the log may
     /// have lost records (safety rule 3).
-    pub fn new(
+    pub(crate) fn new(
         me: Member,
         state: &PartitionState,
         leadership: Leadership,
@@ -154,7 +154,8 @@ impl Leader {
     /// The result is final, because the high watermark only advances while enough replicas are in sync.
     /// Kafka, in contrast, checks the ISR again and returns `NOT_ENOUGH_REPLICAS_AFTER_APPEND` if it has
     /// shrunk since.
-    pub fn acknowledges(&self, last_offset: i64) -> bool {
+    #[cfg(test)]
+    pub(crate) fn acknowledges(&self, last_offset: i64) -> bool {
         self.high_watermark > last_offset
     }
 

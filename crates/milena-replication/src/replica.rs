@@ -121,7 +121,8 @@ impl Replica {
     }
 
     /// Returns the current role.
-    pub fn role(&self) -> &Role {
+    #[cfg(test)]
+    pub(crate) fn role(&self) -> &Role {
         &self.role
     }
 
@@ -164,7 +165,8 @@ impl Replica {
 
     /// Returns whether the replica may have lost records, and therefore ignores partition states until it
     /// gets one from an uncached read, [`Source::Store`] (safety rule 3).
-    pub fn needs_fresh(&self) -> bool {
+    #[cfg(test)]
+    pub(crate) fn needs_fresh(&self) -> bool {
         self.needs_fresh
     }
 

@@ -26,7 +26,7 @@ const GROUP_RECORDS: usize = 500;
 const GROUP_BYTES: usize = 256 << 10;
 
 /// Reads a whole body.
-pub async fn read_all(
+pub(crate) async fn read_all(
     mut body: Incoming,
     max_bytes: usize,
     memory: &mut Reservation,
@@ -44,7 +44,7 @@ pub async fn read_all(
 }
 
 /// The body of a request in streaming mode.
-pub struct RecordStream {
+pub(crate) struct RecordStream {
     body: Incoming,
     /// The unread part of the latest chunk.
     chunk: Bytes,
@@ -53,12 +53,12 @@ pub struct RecordStream {
 }
 
 impl RecordStream {
-    pub fn new(body: Incoming, max_bytes: usize) -> RecordStream {
+    pub(crate) fn new(body: Incoming, max_bytes: usize) -> RecordStream {
         RecordStream { body, chunk: Bytes::new(), splitter: Splitter::default(), max_bytes }
     }
 
     /// Waits until another record starts or the body ends. It is cancel safe.
-    pub async fn has_more(&mut self) -> Result<bool, RestError> {
+    pub(crate) async fn has_more(&mut self) -> Result<bool, RestError> {
         while self.splitter.buffered_bytes() == 0 {
             skip_separators(&mut self.chunk);
             if !self.chunk.is_empty() {
@@ -72,7 +72,7 @@ impl RecordStream {
 
     /// Adds the record that has started, and the records that follow closely, to `records`. An error concerns
     /// the record after them, and ends the stream.
-    pub async fn read_group(
+    pub(crate) async fn read_group(
         &mut self,
         records: &mut Vec<String>,
         memory: &mut Reservation,

@@ -15,7 +15,7 @@ use crate::{
 
 /// How a key or value was encoded.
 #[derive(Clone, Default, Serialize)]
-pub struct DataReport {
+pub(crate) struct DataReport {
     #[serde(rename = "type")]
     kind: Option<DataType>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -35,7 +35,7 @@ struct ResolvedSchema {
 }
 
 /// Encodes either the keys or the values of one request.
-pub struct DataEncoder<'a> {
+pub(crate) struct DataEncoder<'a> {
     cluster: &'a Cluster,
     topic: &'a str,
     part: Part,
@@ -45,12 +45,12 @@ pub struct DataEncoder<'a> {
 }
 
 impl<'a> DataEncoder<'a> {
-    pub fn new(cluster: &'a Cluster, topic: &'a str, part: Part) -> Self {
+    pub(crate) fn new(cluster: &'a Cluster, topic: &'a str, part: Part) -> Self {
         DataEncoder { cluster, topic, part, last: None, schema: Ok(None) }
     }
 
     /// Returns the bytes and their description, or `None` for a null key or value.
-    pub async fn encode(
+    pub(crate) async fn encode(
         &mut self,
         request: Option<DataRequest<'a>>,
         headers: &[Header],

@@ -19,17 +19,17 @@ const PERMIT_BYTES: usize = 1024;
 const MEMORY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Permits of a user's semaphore and of the broker's.
-pub type Permits = [OwnedSemaphorePermit; 2];
+pub(crate) type Permits = [OwnedSemaphorePermit; 2];
 
 /// The budget of one user, or of all users together.
 #[derive(Clone)]
-pub struct Budget {
+pub(crate) struct Budget {
     memory: Arc<Semaphore>,
     overdrafts: Arc<Semaphore>,
 }
 
 impl Budget {
-    pub fn new(bytes: usize, overdrafts: usize) -> Budget {
+    pub(crate) fn new(bytes: usize, overdrafts: usize) -> Budget {
         let [memory, overdrafts] =
             [bytes / PERMIT_BYTES, overdrafts].map(|permits| Arc::new(Semaphore::new(permits)));
         Budget { memory, overdrafts }
@@ -37,7 +37,7 @@ impl Budget {
 }
 
 /// Memory that counts against a user's budget and the broker's until it is dropped.
-pub struct Reservation {
+pub(crate) struct Reservation {
     user: Budget,
     broker: Budget,
     bytes: usize,
@@ -46,7 +46,7 @@ pub struct Reservation {
 }
 
 impl Reservation {
-    pub fn new(user: &Budget, broker: &Budget) -> Reservation {
+    pub(crate) fn new(user: &Budget, broker: &Budget) -> Reservation {
         Reservation {
             user: user.clone(),
             broker: broker.clone(),
@@ -57,7 +57,7 @@ impl Reservation {
     }
 
     /// Waits until `bytes` more are reserved.
-    pub async fn grow(&mut self, bytes: usize) -> Result<(), RestError> {
+    pub(crate) async fn grow(&mut self, bytes: usize) -> Result<(), RestError> {
         let needed = (self.bytes + bytes).div_ceil(PERMIT_BYTES) - self.bytes.div_ceil(PERMIT_BYTES);
         if needed > 0 && self.overdraft.is_none() {
             tokio::select! {
@@ -72,7 +72,7 @@ impl Reservation {
 
     /// Releases the request's memory, and reserves `bytes` for its response. A response gets no overdraft,
     /// because the client decides how long it stays in memory.
-    pub async fn into_response(mut self, bytes: usize) -> Result<Permits, RestError> {
+    pub(crate) async fn into_response(mut self, bytes: usize) -> Result<Permits, RestError> {
         (self.permits, self.overdraft) = (Vec::new(), None);
         acquire(&self.user.memory, &self.broker.memory, bytes.div_ceil(PERMIT_BYTES)).await
     }

@@ -24,7 +24,7 @@ const MAX_GROWTH: usize = 2;
 const TURN: Duration = Duration::from_millis(10);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Mode {
+pub(crate) enum Mode {
     /// The request fails if any record does. Nothing is written if a record cannot be encoded.
     Whole,
     /// Each record succeeds or fails on its own.
@@ -34,7 +34,7 @@ pub enum Mode {
 }
 
 /// Produces records that are given as JSON objects, and returns their outcomes once all are known.
-pub async fn produce(
+pub(crate) async fn produce(
     session: &Session,
     access: &Access,
     topic: &str,

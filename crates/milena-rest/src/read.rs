@@ -23,7 +23,7 @@ const DEFAULT_RECORDS: usize = 100;
 const MAX_RECORDS: usize = 10_000;
 
 /// The query parameters.
-pub struct ReadQuery {
+pub(crate) struct ReadQuery {
     start: Start,
     limit: usize,
     is_binary: bool,
@@ -114,7 +114,7 @@ struct DataResponse<'a> {
 }
 
 /// Returns a page as JSON.
-pub async fn read(
+pub(crate) async fn read(
     cluster: &Cluster,
     topic: &str,
     partition: i32,

@@ -5,10 +5,10 @@ use serde::Serialize;
 use crate::{RestError, encode::DataReport};
 
 /// The result of producing one record.
-pub type Outcome = Result<DeliveryReport, RestError>;
+pub(crate) type Outcome = Result<DeliveryReport, RestError>;
 
 #[derive(Serialize)]
-pub struct DeliveryReport {
+pub(crate) struct DeliveryReport {
     pub cluster_id: String,
     pub topic_name: String,
     pub partition_id: i32,
@@ -52,7 +52,7 @@ impl From<Outcome> for Entry {
 }
 
 /// Returns one line of JSON per record.
-pub fn format_lines(outcomes: Vec<Outcome>) -> String {
+pub(crate) fn format_lines(outcomes: Vec<Outcome>) -> String {
     let line = |mut entry: Entry| {
         entry.error_code.get_or_insert(200);
         serde_json::to_string(&entry).unwrap_or_default() + "\r\n"
@@ -61,7 +61,7 @@ pub fn format_lines(outcomes: Vec<Outcome>) -> String {
 }
 
 /// Returns the response of `records:batch`.
-pub fn format_batch(ids: Vec<String>, outcomes: Vec<Outcome>) -> String {
+pub(crate) fn format_batch(ids: Vec<String>, outcomes: Vec<Outcome>) -> String {
     let entries = ids.into_iter().zip(outcomes).map(|(id, outcome)| Entry { id: Some(id), ..outcome.into() });
     let (successes, failures) = entries.partition(|entry| entry.report.is_some());
     serde_json::to_string(&BatchResponse { successes, failures }).unwrap_or_default()

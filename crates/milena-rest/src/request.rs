@@ -18,13 +18,13 @@ const HEADER_BYTES: usize = 160;
 /// Maximum length of a batch entry's `id`.
 const MAX_ID_LENGTH: usize = 80;
 
-pub const NOT_AN_OBJECT: &str =
+pub(crate) const NOT_AN_OBJECT: &str =
     "the body must be a JSON object, or several objects without commas or brackets";
 
 /// One record. Unknown fields are errors, because a misspelled `value` would otherwise produce a tombstone.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields, expecting = "an object with a record's key and value")]
-pub struct RecordRequest<'a> {
+pub(crate) struct RecordRequest<'a> {
     id: Option<IgnoredAny>,
     pub partition_id: Option<i32>,
     /// The headers, which are parsed only after their memory is reserved.
@@ -60,7 +60,7 @@ struct BatchEntry {
 /// A key or a value.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields, expecting = "an object with the fields type and data")]
-pub struct DataRequest<'a> {
+pub(crate) struct DataRequest<'a> {
     #[serde(rename = "type")]
     pub kind: Option<DataType>,
     pub subject: Option<String>,
@@ -74,7 +74,7 @@ pub struct DataRequest<'a> {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(rename_all = "UPPERCASE")]
-pub enum DataType {
+pub(crate) enum DataType {
     Binary,
     String,
     Json,
@@ -84,7 +84,7 @@ pub enum DataType {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
-pub enum SubjectStrategy {
+pub(crate) enum SubjectStrategy {
     #[serde(rename = "TOPIC_NAME")]
     Topic,
     #[serde(rename = "RECORD_NAME")]
@@ -95,7 +95,7 @@ pub enum SubjectStrategy {
 
 impl DataType {
     /// Returns the type for a schema type of the registry.
-    pub fn of_schema(schema_type: &str) -> DataType {
+    pub(crate) fn of_schema(schema_type: &str) -> DataType {
         match schema_type {
             "AVRO" => DataType::Avro,
             "PROTOBUF" => DataType::Protobuf,
@@ -104,7 +104,7 @@ impl DataType {
     }
 
     /// Returns the registry's name for this type, or `None` if it has no schema.
-    pub fn schema_type(self) -> Option<&'static str> {
+    pub(crate) fn schema_type(self) -> Option<&'static str> {
         match self {
             DataType::Avro => Some("AVRO"),
             DataType::JsonSchema => Some("JSON"),
@@ -115,7 +115,7 @@ impl DataType {
 }
 
 impl<'a> RecordRequest<'a> {
-    pub fn parse(text: &'a str, is_batch_entry: bool) -> Result<Self, RestError> {
+    pub(crate) fn parse(text: &'a str, is_batch_entry: bool) -> Result<Self, RestError> {
         if !text.starts_with('{') {
             return Err(RestError::bad_request(NOT_AN_OBJECT));
         }
@@ -137,7 +137,7 @@ fn as_text(body: &[u8]) -> Result<&str, RestError> {
 }
 
 /// Splits a body into one or more concatenated JSON objects.
-pub fn split_records(body: &[u8]) -> Result<Vec<&str>, RestError> {
+pub(crate) fn split_records(body: &[u8]) -> Result<Vec<&str>, RestError> {
     let text = as_text(body)?;
     if !text.starts_with('{') {
         return Err(RestError::bad_request(NOT_AN_OBJECT));
@@ -151,7 +151,7 @@ pub fn split_records(body: &[u8]) -> Result<Vec<&str>, RestError> {
 }
 
 /// Splits the body of `records:batch` into the ids and the JSON objects of its entries.
-pub fn split_batch(body: &[u8]) -> Result<(Vec<String>, Vec<&str>), RestError> {
+pub(crate) fn split_batch(body: &[u8]) -> Result<(Vec<String>, Vec<&str>), RestError> {
     let text = Some(as_text(body)?).filter(|text| !text.is_empty()).unwrap_or("{}");
     // Count first, which allocates nothing.
     let count = from_json::<BatchRequest<IgnoredAny>>(text)?.entries.unwrap_or_default().len();
@@ -178,12 +178,12 @@ pub fn split_batch(body: &[u8]) -> Result<(Vec<String>, Vec<&str>), RestError> {
 }
 
 /// Estimates the memory that a record's headers need, in bytes, without allocating.
-pub fn estimate_headers(json: Option<&RawValue>) -> usize {
+pub(crate) fn estimate_headers(json: Option<&RawValue>) -> usize {
     let Some(text) = json.map(RawValue::get) else { return 0 };
     text.len() + from_json::<Vec<IgnoredAny>>(text).map_or(0, |headers| headers.len() * HEADER_BYTES)
 }
 
-pub fn parse_headers(json: Option<&RawValue>) -> Result<Vec<Header>, RestError> {
+pub(crate) fn parse_headers(json: Option<&RawValue>) -> Result<Vec<Header>, RestError> {
     let decode = |header: HeaderRequest| {
         Ok(Header { key: header.name, value: header.value.as_deref().map(parse_base64).transpose()? })
     };
@@ -191,12 +191,12 @@ pub fn parse_headers(json: Option<&RawValue>) -> Result<Vec<Header>, RestError> 
 }
 
 /// Parses a time that is a JSON number or string. Some clients escape the plus sign of a UTC offset.
-pub fn parse_json_time(json: &RawValue) -> Result<Timestamp, RestError> {
+pub(crate) fn parse_json_time(json: &RawValue) -> Result<Timestamp, RestError> {
     parse_time(from_json::<String>(json.get()).as_deref().unwrap_or(json.get()))
 }
 
 /// Parses an RFC 3339 time, or milliseconds since the Unix epoch.
-pub fn parse_time(text: &str) -> Result<Timestamp, RestError> {
+pub(crate) fn parse_time(text: &str) -> Result<Timestamp, RestError> {
     let time = text.parse().map_or_else(|_| text.parse(), Timestamp::from_millisecond);
     time.ok().filter(|time| *time >= Timestamp::UNIX_EPOCH).ok_or_else(|| {
         RestError::bad_request(
@@ -206,13 +206,13 @@ pub fn parse_time(text: &str) -> Result<Timestamp, RestError> {
 }
 
 /// Decodes base64, with or without padding.
-pub fn parse_base64(text: &str) -> Result<Bytes, RestError> {
+pub(crate) fn parse_base64(text: &str) -> Result<Bytes, RestError> {
     let bytes = BASE64_STANDARD_NO_PAD.decode(text.trim_end_matches('='));
     bytes.map(Bytes::from).map_err(|error| RestError::bad_request(format!("invalid base64: {error}")))
 }
 
 /// Removes the whitespace between JSON tokens.
-pub fn compact(json: &RawValue) -> Bytes {
+pub(crate) fn compact(json: &RawValue) -> Bytes {
     let (mut is_quoted, mut is_escaped) = (false, false);
     let keep = |byte: &u8| {
         is_quoted ^= *byte == b'"' && !is_escaped;

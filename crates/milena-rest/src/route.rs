@@ -64,7 +64,7 @@ impl Route {
 }
 
 /// Returns whether the path of a produce request ends with `records:batch`. Some clients escape the colon.
-pub fn is_batch(path: &str) -> bool {
+pub(crate) fn is_batch(path: &str) -> bool {
     matches!(
         path.trim_end_matches('/').rsplit('/').next(),
         Some("records:batch" | "records%3Abatch" | "records%3abatch")

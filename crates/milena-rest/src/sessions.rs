@@ -31,13 +31,13 @@ const BUSY_USERS: usize = 2;
 /// Longest throttle time that a request waits for.
 const MAX_THROTTLE_WAIT: Duration = Duration::from_secs(30);
 
-pub struct Sessions {
+pub(crate) struct Sessions {
     by_user: Mutex<HashMap<Vec<u8>, Arc<Session>>>,
     max_bytes: usize,
     memory: Budget,
 }
 
-pub struct Session {
+pub(crate) struct Session {
     /// The size limit of a request.
     pub max_bytes: usize,
     memory: Budget,
@@ -55,12 +55,12 @@ struct Client {
 }
 
 impl Sessions {
-    pub fn new(max_bytes: usize) -> Sessions {
+    pub(crate) fn new(max_bytes: usize) -> Sessions {
         let memory = Budget::new(max_bytes * LARGE_REQUESTS_PER_USER * BUSY_USERS, BUSY_USERS);
         Sessions { by_user: Mutex::default(), max_bytes, memory }
     }
 
-    pub fn get(&self, user: &[u8]) -> Arc<Session> {
+    pub(crate) fn get(&self, user: &[u8]) -> Arc<Session> {
         let mut sessions = self.by_user.lock();
         if let Some(session) = sessions.get(user) {
             session.stay_active_until(Instant::now());
@@ -87,13 +87,13 @@ impl Sessions {
 }
 
 impl Session {
-    pub fn reservation(&self) -> Reservation {
+    pub(crate) fn reservation(&self) -> Reservation {
         Reservation::new(&self.memory, &self.broker_memory)
     }
 
     /// Waits for the end of the user's throttle time, and returns a client. The client reuses the connections
     /// of earlier requests, and opens new connections with this request's credentials.
-    pub async fn client(&self, access: &Access) -> Result<Cluster, RestError> {
+    pub(crate) async fn client(&self, access: &Access) -> Result<Cluster, RestError> {
         let wait = self.active_until.lock().saturating_duration_since(Instant::now());
         if wait > MAX_THROTTLE_WAIT {
             let message = format!("the user's quota is exceeded; retry in {} seconds", wait.as_secs());
@@ -117,7 +117,7 @@ impl Session {
     }
 
     /// Returns an idempotent `acks=all` producer that knows the topic's current partitions.
-    pub async fn take_writer(&self, cluster: &Cluster, topic: &str) -> milena_admin::Result<Writer> {
+    pub(crate) async fn take_writer(&self, cluster: &Cluster, topic: &str) -> milena_admin::Result<Writer> {
         let idle = {
             let mut writers = self.idle_writers.lock();
             writers.iter().position(|(name, _)| name == topic).and_then(|index| writers.remove(index))
@@ -131,7 +131,7 @@ impl Session {
 
     /// Records a producer's throttle time, and keeps the producer unless a write has failed. It could then reuse
     /// a sequence number, and the broker could acknowledge new records as duplicates without storing them.
-    pub fn return_writer(&self, topic: &str, writer: Writer, has_failed: bool) {
+    pub(crate) fn return_writer(&self, topic: &str, writer: Writer, has_failed: bool) {
         self.stay_active_until(writer.throttled_until().unwrap_or_else(Instant::now));
         if !has_failed {
             let mut writers = self.idle_writers.lock();

@@ -6,7 +6,7 @@ use serde::de::IgnoredAny;
 use crate::{RestError, request::NOT_AN_OBJECT};
 
 #[derive(Default)]
-pub struct Splitter {
+pub(crate) struct Splitter {
     /// The start of an object whose end has not arrived yet.
     partial: Vec<u8>,
     depth: usize,
@@ -15,13 +15,13 @@ pub struct Splitter {
 }
 
 impl Splitter {
-    pub fn buffered_bytes(&self) -> usize {
+    pub(crate) fn buffered_bytes(&self) -> usize {
         self.partial.len()
     }
 
     /// Consumes `input` up to the end of the next object, and returns the object if it is complete. After an
     /// error, the start of the next object is unknown.
-    pub fn next_object(&mut self, input: &mut Bytes) -> Result<Option<String>, RestError> {
+    pub(crate) fn next_object(&mut self, input: &mut Bytes) -> Result<Option<String>, RestError> {
         if self.partial.is_empty() {
             skip_separators(input);
             if input.first().is_some_and(|first| *first != b'{') {
@@ -52,7 +52,7 @@ impl Splitter {
 }
 
 /// Skips whitespace and the bytes of a byte order mark.
-pub fn skip_separators(input: &mut Bytes) {
+pub(crate) fn skip_separators(input: &mut Bytes) {
     input.advance(input.iter().take_while(|byte| " \t\r\n\u{feff}".as_bytes().contains(byte)).count());
 }
 

@@ -24,7 +24,7 @@ const STATUS_DELAY: Duration = Duration::from_secs(1);
 const SEND_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Authenticates and authorizes a request again.
-pub type Reauthorize = Box<dyn Fn() -> BoxFuture<'static, Result<Access, RestError>> + Send + Sync>;
+pub(crate) type Reauthorize = Box<dyn Fn() -> BoxFuture<'static, Result<Access, RestError>> + Send + Sync>;
 
 struct ProduceStream {
     session: Arc<Session>,
@@ -45,7 +45,7 @@ struct Group {
 ///
 /// Many HTTP clients send chunks without meaning to stream, and check only the status. A request that ends at
 /// once therefore gets an error status if its only record fails, or if the cluster is unavailable.
-pub async fn start(
+pub(crate) async fn start(
     session: Arc<Session>,
     topic: &str,
     body: Incoming,

@@ -9,7 +9,7 @@ mod print;
 
 use std::collections::BTreeSet;
 
-pub use compare::compare;
+pub(crate) use compare::compare;
 
 use crate::json::{Json, Members};
 use logical::Logical;
@@ -18,7 +18,7 @@ use logical::Logical;
 type Id = usize;
 
 #[derive(Debug)]
-pub struct Schema {
+pub(crate) struct Schema {
     types: Vec<Type>,
     /// ID of the first type that this schema defines itself. Types with lower IDs come from referenced
     /// schemas.
@@ -146,7 +146,7 @@ impl Schema {
     }
 
     /// Returns the JSON types that a value of this schema can have once it is decoded to JSON.
-    pub fn root_types(&self) -> BTreeSet<&'static str> {
+    pub(crate) fn root_types(&self) -> BTreeSet<&'static str> {
         let roots =
             if let Kind::Union(branches) = &self.get(self.root).kind { branches } else { &[self.root][..] };
         let json_type = |id: &Id| match (&self.get(*id).kind, self.get(*id).logical) {
@@ -160,7 +160,7 @@ impl Schema {
         roots.iter().map(json_type).collect()
     }
 
-    pub fn name(&self) -> Option<&str> {
+    pub(crate) fn name(&self) -> Option<&str> {
         let root = self.get(self.root);
         matches!(root.kind, Kind::Record { .. }).then_some(&root.name)
     }

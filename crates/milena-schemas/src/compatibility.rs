@@ -174,24 +174,24 @@ struct Finding {
 pub(crate) struct Findings(Vec<Finding>);
 
 impl Findings {
-    pub fn of(rule: Rule, path: &str, detail: &str) -> Self {
+    pub(crate) fn of(rule: Rule, path: &str, detail: &str) -> Self {
         let mut findings = Self::default();
         findings.add(rule, path, detail);
         findings
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    pub fn add(&mut self, rule: Rule, path: &str, detail: &str) {
+    pub(crate) fn add(&mut self, rule: Rule, path: &str, detail: &str) {
         if self.0.len() < MAX_FINDINGS {
             self.0.push(Finding { rule, path: shorten(path, 500), detail: shorten(detail, 500) });
         }
     }
 
     /// Adds the incompatibilities of a nested part of the schema, and prefixes their paths with `path`.
-    pub fn add_below(&mut self, path: &str, inner: Self) {
+    pub(crate) fn add_below(&mut self, path: &str, inner: Self) {
         for finding in inner.0 {
             let slash = if path.is_empty() || finding.path.is_empty() { "" } else { "/" };
             self.add(finding.rule, &format!("{path}{slash}{}", finding.path), &finding.detail);
@@ -200,7 +200,7 @@ impl Findings {
 
     /// Returns the memory that these incompatibilities use, in units of about 32 bytes.
     /// [`crate::limits::Budget`] counts in the same units.
-    pub fn weight(&self) -> usize {
+    pub(crate) fn weight(&self) -> usize {
         self.0.iter().map(|finding| 2 + (finding.path.len() + finding.detail.len()) / 32).sum()
     }
 }

@@ -12,10 +12,10 @@ use crate::Error;
 use crate::decimal::Decimal;
 use crate::limits::{check_depth, shorten};
 
-pub type Members = Vec<(String, Json)>;
+pub(crate) type Members = Vec<(String, Json)>;
 
 #[derive(Clone, Debug, PartialEq)]
-pub enum Json {
+pub(crate) enum Json {
     Null,
     Bool(bool),
     Number(String),
@@ -58,7 +58,7 @@ fn read<'a, T: Deserialize<'a>>(text: &'a str) -> Result<T, Error> {
 }
 
 impl Json {
-    pub fn parse(text: &str) -> Result<Self, Error> {
+    pub(crate) fn parse(text: &str) -> Result<Self, Error> {
         Self::from_checked(read::<&RawValue>(text)?.get(), 0)
     }
 
@@ -87,53 +87,53 @@ impl Json {
         })
     }
 
-    pub fn text(text: &str) -> Self {
+    pub(crate) fn text(text: &str) -> Self {
         Self::String(text.to_owned())
     }
 
     /// Returns the members of an object, or an empty slice for other values.
-    pub fn members(&self) -> &[(String, Self)] {
+    pub(crate) fn members(&self) -> &[(String, Self)] {
         if let Self::Object(members) = self { members } else { &[] }
     }
 
     /// Returns the items of an array, or an empty slice for other values.
-    pub fn items(&self) -> &[Self] {
+    pub(crate) fn items(&self) -> &[Self] {
         if let Self::Array(items) = self { items } else { &[] }
     }
 
-    pub fn get(&self, name: &str) -> Option<&Self> {
+    pub(crate) fn get(&self, name: &str) -> Option<&Self> {
         find(self.members(), name)
     }
 
-    pub fn get_str(&self, name: &str) -> Option<&str> {
+    pub(crate) fn get_str(&self, name: &str) -> Option<&str> {
         self.get(name)?.as_str()
     }
 
-    pub fn as_str(&self) -> Option<&str> {
+    pub(crate) fn as_str(&self) -> Option<&str> {
         if let Self::String(text) = self { Some(text) } else { None }
     }
 
-    pub fn as_f64(&self) -> Option<f64> {
+    pub(crate) fn as_f64(&self) -> Option<f64> {
         if let Self::Number(digits) = self { digits.parse().ok() } else { None }
     }
 
     /// Returns the value as an integer, even if it is written as `1.0` or `1e3`.
-    pub fn as_integer(&self) -> Option<i128> {
+    pub(crate) fn as_integer(&self) -> Option<i128> {
         if let Self::Number(digits) = self { parse_integer(digits) } else { None }
     }
 
-    pub fn as_i64(&self) -> Option<i64> {
+    pub(crate) fn as_i64(&self) -> Option<i64> {
         self.as_integer()?.try_into().ok()
     }
 
     /// Returns the text of a JSON number or string, for parsing as a number. Strings are accepted because
     /// values such as `NaN` cannot be written as JSON numbers.
-    pub fn as_digits(&self) -> Option<&str> {
+    pub(crate) fn as_digits(&self) -> Option<&str> {
         if let Self::Number(text) | Self::String(text) = self { Some(text) } else { None }
     }
 
     /// Returns a copy with the members of every object sorted by name.
-    pub fn sorted(&self) -> Self {
+    pub(crate) fn sorted(&self) -> Self {
         match self {
             Self::Array(items) => Self::Array(items.iter().map(Self::sorted).collect()),
             Self::Object(members) => Self::Object(sort_members(members)),
@@ -143,12 +143,12 @@ impl Json {
 
     /// Returns a canonical JSON text for comparing values. Equal values have the same text, regardless of
     /// member order and number format.
-    pub fn to_identity(&self) -> String {
+    pub(crate) fn to_identity(&self) -> String {
         self.sorted().reformat_numbers(&format_canonically).to_line()
     }
 
     /// Returns the text that Jackson's `writeValueAsBytes` prints, which escapes surrogate pairs.
-    pub fn into_normalized(self) -> String {
+    pub(crate) fn into_normalized(self) -> String {
         let mut out = String::new();
         for character in self.reformat_numbers(&normalize_number).to_line().chars() {
             match character.encode_utf16(&mut [0; 2]) {
@@ -159,7 +159,7 @@ impl Json {
         out
     }
 
-    pub fn reformat_numbers(mut self, reformat: &dyn Fn(&str) -> Option<String>) -> Self {
+    pub(crate) fn reformat_numbers(mut self, reformat: &dyn Fn(&str) -> Option<String>) -> Self {
         let visit =
             |value: &mut Self| *value = std::mem::replace(value, Self::Null).reformat_numbers(reformat);
         match &mut self {
@@ -173,7 +173,7 @@ impl Json {
 
     /// Converts to a `serde_json::Value`, which other crates take as input. Numbers that do not fit in 64
     /// bits are rounded.
-    pub fn to_value(&self) -> Result<Value, Error> {
+    pub(crate) fn to_value(&self) -> Result<Value, Error> {
         Ok(match self {
             Self::Null => Value::Null,
             Self::Bool(flag) => (*flag).into(),
@@ -191,13 +191,13 @@ impl Json {
         })
     }
 
-    pub fn to_line(&self) -> String {
+    pub(crate) fn to_line(&self) -> String {
         let mut out = String::new();
         self.write(&mut out, None);
         out
     }
 
-    pub fn to_indented(&self) -> String {
+    pub(crate) fn to_indented(&self) -> String {
         let mut out = String::new();
         self.write(&mut out, Some(0));
         out
@@ -239,7 +239,7 @@ impl Json {
 }
 
 /// Formats a number that has a fraction or an exponent like Java's `Double.toString`.
-pub fn format_like_java(digits: &str) -> Option<String> {
+pub(crate) fn format_like_java(digits: &str) -> Option<String> {
     let value =
         digits.parse::<f64>().ok().filter(|value| value.is_finite() && digits.contains(['.', 'e', 'E']))?;
     if value == 0.0 || (1e-3..1e7).contains(&value.abs()) {
@@ -258,7 +258,7 @@ fn normalize_number(digits: &str) -> Option<String> {
 }
 
 /// Parses an `f32` or `f64`. Returns `None` for a number that would overflow to infinity.
-pub fn parse_float<F: FromStr + Into<f64> + Copy>(text: &str) -> Option<F> {
+pub(crate) fn parse_float<F: FromStr + Into<f64> + Copy>(text: &str) -> Option<F> {
     let number: F = text.parse().ok()?;
     (number.into().is_finite() || !text.bytes().any(|byte| byte.is_ascii_digit())).then_some(number)
 }
@@ -270,7 +270,7 @@ fn format_canonically(digits: &str) -> Option<String> {
 }
 
 /// Returns the JSON Schema name of the type of a valid JSON text.
-pub fn type_of(text: &str) -> &'static str {
+pub(crate) fn type_of(text: &str) -> &'static str {
     match text.trim_start().as_bytes().first() {
         Some(b'{') => "object",
         Some(b'[') => "array",
@@ -281,30 +281,30 @@ pub fn type_of(text: &str) -> &'static str {
     }
 }
 
-pub fn parse_integer(digits: &str) -> Option<i128> {
+pub(crate) fn parse_integer(digits: &str) -> Option<i128> {
     digits.parse().ok().or_else(|| Decimal::parse(digits)?.rescale(0)?.unscaled.try_into().ok())
 }
 
 #[cfg(test)]
 thread_local! {
     /// Total number of members in the objects that [`find`] has searched.
-    pub static SEARCHED_MEMBERS: std::cell::Cell<usize> = const { std::cell::Cell::new(0) };
+    pub(crate) static SEARCHED_MEMBERS: std::cell::Cell<usize> = const { std::cell::Cell::new(0) };
 }
 
-pub fn find<'a>(members: &'a [(String, Json)], name: &str) -> Option<&'a Json> {
+pub(crate) fn find<'a>(members: &'a [(String, Json)], name: &str) -> Option<&'a Json> {
     #[cfg(test)]
     SEARCHED_MEMBERS.set(SEARCHED_MEMBERS.get() + members.len());
     members.iter().find(|(candidate, _)| candidate == name).map(|(_, value)| value)
 }
 
-pub fn sort_members(members: &[(String, Json)]) -> Members {
+pub(crate) fn sort_members(members: &[(String, Json)]) -> Members {
     let mut sorted: Members = members.iter().map(|(name, value)| (name.clone(), value.sorted())).collect();
     sorted.sort_by(|a, b| a.0.cmp(&b.0));
     sorted
 }
 
 /// Writes a string with the same escapes as Java's Jackson.
-pub fn put_string(out: &mut String, text: &str) {
+pub(crate) fn put_string(out: &mut String, text: &str) {
     out.push('"');
     for character in text.chars() {
         match character {
@@ -321,26 +321,26 @@ pub fn put_string(out: &mut String, text: &str) {
     out.push('"');
 }
 
-pub fn put(out: &mut String, text: fmt::Arguments<'_>) {
+pub(crate) fn put(out: &mut String, text: fmt::Arguments<'_>) {
     // Writing to a `String` cannot fail.
     let _ = out.write_fmt(text);
 }
 
 /// Writes a comma, unless the next item or member is the first.
-pub fn put_comma(out: &mut String) {
+pub(crate) fn put_comma(out: &mut String) {
     if !out.ends_with(['[', '{']) {
         out.push(',');
     }
 }
 
-pub fn put_name(out: &mut String, name: &str) {
+pub(crate) fn put_name(out: &mut String, name: &str) {
     put_comma(out);
     put_string(out, name);
     out.push(':');
 }
 
 /// Writes an `f32` or `f64` in its shortest exact form. NaN and infinities are written as strings.
-pub fn put_float(out: &mut String, value: &dyn fmt::Debug) {
+pub(crate) fn put_float(out: &mut String, value: &dyn fmt::Debug) {
     let digits = format!("{value:?}");
     out.push_str(match digits.as_str() {
         "NaN" => "\"NaN\"",
@@ -351,7 +351,7 @@ pub fn put_float(out: &mut String, value: &dyn fmt::Debug) {
 }
 
 /// Blanks out the comments in `text`, so that line and column numbers in errors stay correct.
-pub fn blank_comments(text: &str) -> String {
+pub(crate) fn blank_comments(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     let mut rest = text.chars().peekable();
     while let Some(character) = rest.next() {

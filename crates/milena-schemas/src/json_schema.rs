@@ -16,7 +16,7 @@ mod validate;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::OnceLock;
 
-pub use compare::compare;
+pub(crate) use compare::compare;
 
 use self::pattern::{Allowance, Matcher};
 use crate::Error;
@@ -28,7 +28,7 @@ use crate::memory::{check_memory, estimate_json};
 type Id = usize;
 
 #[derive(Debug)]
-pub struct Schema {
+pub(crate) struct Schema {
     json: Json,
     /// The JSON of the other schemas that this schema refers to, by reference name.
     references: Members,
@@ -148,13 +148,13 @@ impl Schema {
         self.nodes.get(id).unwrap_or(&ANYTHING)
     }
 
-    pub fn print(&self, normalize: bool) -> String {
+    pub(crate) fn print(&self, normalize: bool) -> String {
         if normalize { self.json.sorted().to_line() } else { self.json.to_line() }
     }
 
     /// Returns the JSON types that the schema describes for the top-level value of a record, through `type`,
     /// `enum`, `const` or type-specific keywords.
-    pub fn root_types(&self) -> BTreeSet<&'static str> {
+    pub(crate) fn root_types(&self) -> BTreeSet<&'static str> {
         let (mut types, mut seen, mut pending) = (BTreeSet::new(), BTreeSet::new(), vec![self.root]);
         while let Some(id) = pending.pop() {
             match &self.get(id).kind {
@@ -170,12 +170,12 @@ impl Schema {
         types
     }
 
-    pub fn title(&self) -> Option<&str> {
+    pub(crate) fn title(&self) -> Option<&str> {
         self.json.get_str("title")
     }
 }
 
-pub fn decode(payload: &[u8]) -> Result<String, Error> {
+pub(crate) fn decode(payload: &[u8]) -> Result<String, Error> {
     let text = std::str::from_utf8(payload)
         .map_err(|_| Error("not JSON: the payload is not valid UTF-8".to_owned()))?;
     check_memory(estimate_json(text))?;

@@ -4,7 +4,7 @@ use crate::Error;
 use crate::json::Json;
 use crate::limits::shorten;
 
-pub struct Mismatch {
+pub(crate) struct Mismatch {
     /// The location of the mismatch in the value, such as `.items[0].price`. Segments are prepended as the
     /// error propagates.
     path: String,
@@ -12,11 +12,11 @@ pub struct Mismatch {
 }
 
 impl Mismatch {
-    pub fn new(problem: String) -> Self {
+    pub(crate) fn new(problem: String) -> Self {
         Self { path: String::new(), problem }
     }
 
-    pub fn expected(what: &str, found: &Json) -> Self {
+    pub(crate) fn expected(what: &str, found: &Json) -> Self {
         let found = match found {
             Json::Array(_) => "an array".to_owned(),
             Json::Object(_) => "an object".to_owned(),
@@ -27,27 +27,27 @@ impl Mismatch {
         Self::new(format!("expected {what}, found {found}"))
     }
 
-    pub fn unknown_field<'a>(name: &str, known: impl Iterator<Item = &'a str>) -> Self {
+    pub(crate) fn unknown_field<'a>(name: &str, known: impl Iterator<Item = &'a str>) -> Self {
         Self::new(format!("the schema has no such field; it has {}", list(known))).in_field(name)
     }
 
-    pub fn missing_field(name: &str) -> Self {
+    pub(crate) fn missing_field(name: &str) -> Self {
         Self::new("this field is required".to_owned()).in_field(name)
     }
 
-    pub fn in_field(mut self, name: &str) -> Self {
+    pub(crate) fn in_field(mut self, name: &str) -> Self {
         self.path = format!(".{}{}", shorten(name, 100), self.path);
         self
     }
 
-    pub fn in_item(mut self, index: usize) -> Self {
+    pub(crate) fn in_item(mut self, index: usize) -> Self {
         self.path = format!("[{index}]{}", self.path);
         self
     }
 
     /// Returns how deeply the mismatch is nested in the value. If no branch of a union matches, the branch
     /// with the deepest mismatch is probably the one that the user intended.
-    pub fn depth(&self) -> usize {
+    pub(crate) fn depth(&self) -> usize {
         self.path.matches(['.', '[']).count()
     }
 }
@@ -68,7 +68,7 @@ impl From<Mismatch> for Error {
 }
 
 /// Lists the first 20 names for an error message.
-pub fn list<'a>(mut names: impl Iterator<Item = &'a str>) -> String {
+pub(crate) fn list<'a>(mut names: impl Iterator<Item = &'a str>) -> String {
     let first: Vec<_> = names.by_ref().take(20).map(|name| shorten(name, 100)).collect();
     match (first.join(", "), names.next()) {
         (text, Some(_)) => text + ", ...",

@@ -16,7 +16,7 @@ mod well_known;
 use std::collections::HashMap;
 use std::sync::OnceLock;
 
-pub use compare::compare;
+pub(crate) use compare::compare;
 
 use crate::Error;
 use codec::Codec;
@@ -27,7 +27,7 @@ const MAX_NUMBER: i32 = (1 << 29) - 1;
 
 /// A `.proto` file with all the types that it can refer to.
 #[derive(Debug, Default)]
-pub struct Schema {
+pub(crate) struct Schema {
     file: File,
     /// The messages of all files. Well-known messages are appended when they are first used.
     messages: Vec<Message>,
@@ -186,7 +186,7 @@ struct Method {
 }
 
 impl Schema {
-    pub fn first_message(&self) -> Option<&str> {
+    pub(crate) fn first_message(&self) -> Option<&str> {
         self.declared(self.record_scope()).next().map(|message| message.name.as_str())
     }
 

@@ -22,7 +22,7 @@ pub fn split_guid(header: &[u8]) -> Option<([u8; 16], &[u8])> {
 }
 
 /// Returns the bytes that precede a payload with the schema `id`: a zero byte and the ID.
-pub fn prefix(id: i32) -> [u8; 5] {
+pub(crate) fn prefix(id: i32) -> [u8; 5] {
     let [a, b, c, d] = id.to_be_bytes();
     [MAGIC_ID, a, b, c, d]
 }

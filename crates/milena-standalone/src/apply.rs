@@ -24,7 +24,7 @@ use super::{files::FileError, manifest::Manifest, store::Store};
 const LAST_APPLIED: &str = "milena.dev/last-applied";
 
 /// Validates all manifests, then applies them in order. Returns a line for each change.
-pub fn apply(store: &mut Store, manifests: &[Manifest]) -> Result<Vec<String>, String> {
+pub(crate) fn apply(store: &mut Store, manifests: &[Manifest]) -> Result<Vec<String>, String> {
     let cluster = cluster_name(store, manifests);
     for manifest in manifests {
         let check_cluster = |kind: &str, name: &Option<String>, given: &str| {

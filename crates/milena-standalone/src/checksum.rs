@@ -6,10 +6,10 @@ use serde_json::Value;
 use super::yaml;
 
 /// Last line of an editable file, which tells a truncation from the deletion of the last entry.
-pub const END: &str = "# end of file\n";
+pub(crate) const END: &str = "# end of file\n";
 
 /// The text of an object's file, without its checksum comment.
-pub struct ObjectText {
+pub(crate) struct ObjectText {
     /// The value in the comment. Files in JSON and those of releases up to 0.2.0 have none.
     pub checksum: Option<String>,
     pub body: String,
@@ -17,7 +17,7 @@ pub struct ObjectText {
 
 impl ObjectText {
     /// Decodes a file, with any line endings. Bytes that do not decode count as damage, even in a comment.
-    pub fn parse(bytes: &[u8]) -> Result<ObjectText, String> {
+    pub(crate) fn parse(bytes: &[u8]) -> Result<ObjectText, String> {
         let text = milena_text::decode(bytes).strict().map_err(|error| error.to_string())?;
         let text = text.replace("\r\n", "\n").replace('\r', "\n");
         let (mut checksum, mut body) = (None, String::with_capacity(text.len()));
@@ -34,19 +34,19 @@ impl ObjectText {
     }
 
     /// Returns whether the checksum matches the body.
-    pub fn is_intact(&self) -> bool {
+    pub(crate) fn is_intact(&self) -> bool {
         self.checksum == Some(checksum(&self.body))
     }
 
     /// Returns the body as Milena wrote it, if only formatting and comments have changed since.
-    pub fn undo_formatting(&self) -> Option<String> {
+    pub(crate) fn undo_formatting(&self) -> Option<String> {
         let original = yaml::write(&yaml::read::<Value>(&self.body).ok()?).ok()?;
         [format!("{original}{END}"), original].into_iter().find(|text| self.checksum == Some(checksum(text)))
     }
 }
 
 /// Prepends the checksum comment. JSON gets none, because other programs may parse those files.
-pub fn with_checksum(body: &str) -> String {
+pub(crate) fn with_checksum(body: &str) -> String {
     if body.starts_with('{') { body.to_owned() } else { format!("#crc32c: {}\n{body}", checksum(body)) }
 }
 

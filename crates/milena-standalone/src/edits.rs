@@ -25,7 +25,7 @@ use super::{
 };
 
 /// An object that users may edit in the data directory.
-pub trait Editable: Serialize + DeserializeOwned {
+pub(crate) trait Editable: Serialize + DeserializeOwned {
     /// Whether a mistake in such an object can delete records.
     const AFFECTS_RECORDS: bool = true;
 
@@ -55,7 +55,7 @@ pub trait Editable: Serialize + DeserializeOwned {
 }
 
 /// Parses and validates the edited file `name`. `saved` is its previous version, if there is one.
-pub fn parse<T: Editable>(
+pub(crate) fn parse<T: Editable>(
     name: &str,
     saved: Option<&str>,
     edited: &str,
@@ -94,7 +94,7 @@ pub fn parse<T: Editable>(
 }
 
 /// Returns the object that a valid edit results in, or why the edit needs a confirmation.
-pub fn review<T: Editable>(saved: &str, edited: &str, inherited: &Settings) -> Result<T, String> {
+pub(crate) fn review<T: Editable>(saved: &str, edited: &str, inherited: &Settings) -> Result<T, String> {
     if saved.starts_with(edited) {
         return Err("its end is missing".to_owned());
     }

@@ -73,7 +73,7 @@ impl ObjectFiles {
     }
 
     /// Returns whether the file system is case-insensitive.
-    pub fn ignores_case(&self) -> bool {
+    pub(crate) fn ignores_case(&self) -> bool {
         let shouted = self.root.file_name().map(|name| self.root.with_file_name(name.to_ascii_uppercase()));
         shouted.is_some_and(|shouted| shouted != self.root && shouted.exists())
     }
@@ -82,7 +82,7 @@ impl ObjectFiles {
     ///
     /// # Errors
     /// The file cannot be written.
-    pub fn put<T: Serialize>(&self, kind: &str, name: &str, object: &T) -> Result<(), FileError> {
+    pub(crate) fn put<T: Serialize>(&self, kind: &str, name: &str, object: &T) -> Result<(), FileError> {
         self.write(kind, &[(name, object)], Readers::All, yaml::write)
     }
 
@@ -116,7 +116,12 @@ impl ObjectFiles {
     ///
     /// # Errors
     /// The file cannot be written.
-    pub fn put_secret<T: Serialize>(&self, kind: &str, name: &str, object: &T) -> Result<(), FileError> {
+    pub(crate) fn put_secret<T: Serialize>(
+        &self,
+        kind: &str,
+        name: &str,
+        object: &T,
+    ) -> Result<(), FileError> {
         self.write(kind, &[(name, object)], Readers::Owner, yaml::write)
     }
 
@@ -125,7 +130,7 @@ impl ObjectFiles {
     ///
     /// # Errors
     /// A file cannot be written; some of the others may have been.
-    pub fn put_all<T: Serialize>(&self, kind: &str, objects: &[(&str, &T)]) -> Result<(), FileError> {
+    pub(crate) fn put_all<T: Serialize>(&self, kind: &str, objects: &[(&str, &T)]) -> Result<(), FileError> {
         self.write(kind, objects, Readers::All, yaml::write_fast)
     }
 
@@ -177,7 +182,7 @@ impl ObjectFiles {
     ///
     /// # Errors
     /// The file cannot be removed.
-    pub fn remove(&self, kind: &str, name: &str) -> Result<(), FileError> {
+    pub(crate) fn remove(&self, kind: &str, name: &str) -> Result<(), FileError> {
         let path = self.root.join(kind).join(format!("{name}.yaml"));
         // A leftover copy is harmless.
         let _ = StateFile::at(&self.saved_path(kind, name)).unsynced().remove();

@@ -45,7 +45,7 @@ pub struct AdoptedTopic {
 
 impl Adoption {
     /// Returns whether the directories still have data of this topic.
-    pub fn has(&self, id: Uuid) -> bool {
+    pub(crate) fn has(&self, id: Uuid) -> bool {
         self.topics.iter().any(|topic| topic.id == id)
     }
 
@@ -55,7 +55,7 @@ impl Adoption {
     ///
     /// # Errors
     /// The directory cannot be read.
-    pub fn find(dirs: &LogDirs, seen: Option<&str>, fresh: bool) -> Result<Option<Adoption>, String> {
+    pub(crate) fn find(dirs: &LogDirs, seen: Option<&str>, fresh: bool) -> Result<Option<Adoption>, String> {
         if let Some(log) = dirs.kafka_metadata() {
             let position = quorum::position(&log).map_err(|error| format!("{}: {error}", log.display()))?;
             if seen == Some(&*position) {

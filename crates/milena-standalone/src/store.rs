@@ -41,7 +41,7 @@ use super::{
     startup_config::last_settings,
 };
 
-pub use users::check_rule;
+pub(crate) use users::check_rule;
 
 /// Names of the directories that store each kind of object. A custom resource's directory has its plural
 /// name.
@@ -75,7 +75,7 @@ struct KafkaRecord {
 }
 
 /// The state of a standalone cluster.
-pub struct Store {
+pub(crate) struct Store {
     files: ObjectFiles,
     cluster: KafkaCluster,
     topics: BTreeMap<String, Arc<KafkaTopic>>,
@@ -110,7 +110,7 @@ pub struct Store {
 
 impl Store {
     /// Loads all stored objects from `files`. If there is no KafkaCluster, creates one with this `id`.
-    pub fn load(files: ObjectFiles, id: Uuid, has_bucket: bool) -> Result<Store, FileError> {
+    pub(crate) fn load(files: ObjectFiles, id: Uuid, has_bucket: bool) -> Result<Store, FileError> {
         let empty = Settings::default();
         let (cluster, fresh) = match files.load_editable::<KafkaCluster>(CLUSTERS, &empty)?.pop() {
             Some(cluster) => (cluster, false),
@@ -161,32 +161,32 @@ impl Store {
     }
 
     /// Returns the current metadata image.
-    pub fn image(&self) -> Arc<ClusterImage> {
+    pub(crate) fn image(&self) -> Arc<ClusterImage> {
         self.assembler.image()
     }
 
     /// Returns the KafkaCluster.
-    pub fn cluster(&self) -> &KafkaCluster {
+    pub(crate) fn cluster(&self) -> &KafkaCluster {
         &self.cluster
     }
 
     /// Returns whether a user has applied a KafkaCluster.
-    pub fn is_applied(&self) -> bool {
+    pub(crate) fn is_applied(&self) -> bool {
         self.cluster.metadata.name.as_deref() != Some(DEFAULT_CLUSTER)
     }
 
     /// Returns the number of topics.
-    pub fn topics(&self) -> usize {
+    pub(crate) fn topics(&self) -> usize {
         self.topics.len()
     }
 
     /// Returns the KafkaTopic with this object name.
-    pub fn topic(&self, object: &str) -> Option<&Arc<KafkaTopic>> {
+    pub(crate) fn topic(&self, object: &str) -> Option<&Arc<KafkaTopic>> {
         self.topics.get(object)
     }
 
     /// Replaces the KafkaCluster's spec. The uid, which is the cluster id, is kept.
-    pub fn put_cluster(&mut self, spec: KafkaClusterSpec) -> Result<(), FileError> {
+    pub(crate) fn put_cluster(&mut self, spec: KafkaClusterSpec) -> Result<(), FileError> {
         let mut cluster = self.cluster.clone();
         cluster.spec = spec;
         self.files.put_editable(CLUSTERS, &cluster.metadata.name.clone().unwrap_or_default(), &cluster)?;
@@ -197,7 +197,7 @@ impl Store {
 
     /// Renames the default KafkaCluster. This works only once and only before any topic exists, because the
     /// names of KafkaPartitions objects include the cluster name.
-    pub fn rename_cluster(&mut self, name: &str) -> Result<(), Refusal> {
+    pub(crate) fn rename_cluster(&mut self, name: &str) -> Result<(), Refusal> {
         let old = self.cluster.metadata.name.clone().unwrap_or_default();
         if old == name {
             return Ok(());
@@ -217,7 +217,7 @@ impl Store {
     }
 
     /// Sets the desired number of brokers and their startup config.
-    pub fn set_brokers(&mut self, brokers: i32, config: Config) -> Result<(), FileError> {
+    pub(crate) fn set_brokers(&mut self, brokers: i32, config: Config) -> Result<(), FileError> {
         let spec = KafkaClusterSpec { brokers, ..self.cluster.spec.clone() };
         if spec != self.cluster.spec {
             self.put_cluster(spec)?;
@@ -228,7 +228,11 @@ impl Store {
     }
 
     /// Sets and resets config keys of one broker, one group, or all brokers.
-    pub fn alter_settings(&mut self, entity: Entity<'_>, changes: &ConfigChanges) -> Result<(), FileError> {
+    pub(crate) fn alter_settings(
+        &mut self,
+        entity: Entity<'_>,
+        changes: &ConfigChanges,
+    ) -> Result<(), FileError> {
         let mut settings = self.settings.clone();
         settings.change(entity, changes);
         if settings != self.settings {
@@ -240,19 +244,19 @@ impl Store {
     }
 
     /// Sets the broker ids. If only one is given, the others are numbered consecutively from it.
-    pub fn set_broker_ids(&mut self, ids: &[i32]) {
+    pub(crate) fn set_broker_ids(&mut self, ids: &[i32]) {
         self.broker_ids = ids.iter().copied().collect();
     }
 
     /// Returns the broker epoch of the last start, if any.
-    pub fn last_epoch(&self, broker: i32) -> Option<i64> {
+    pub(crate) fn last_epoch(&self, broker: i32) -> Option<i64> {
         self.epochs.get(&broker).copied()
     }
 
     /// Increments, stores and returns a broker's broker epoch. A failure to store it is only logged, so that
     /// a broker with a full disk can still start. Such a broker keeps serving its partitions without new
     /// leader epochs.
-    pub fn next_epoch(&mut self, broker: i32) -> i64 {
+    pub(crate) fn next_epoch(&mut self, broker: i32) -> i64 {
         let epoch = self.epochs.get(&broker).copied().unwrap_or(0).saturating_add(1);
         if let Err(error) = self.files.put(BROKERS, &broker.to_string(), &BrokerRecord { broker, epoch }) {
             warn!(broker, %error, "cannot store the new broker epoch");
@@ -262,14 +266,14 @@ impl Store {
     }
 
     /// Adds or updates a broker.
-    pub fn set_broker(&mut self, id: i32, info: BrokerInfo, broker: Broker) {
+    pub(crate) fn set_broker(&mut self, id: i32, info: BrokerInfo, broker: Broker) {
         self.brokers.insert(id, (info.clone(), broker.clone()));
         self.assembler.set_broker(id, info);
         self.controller.apply_broker(id, Some(Broker { deleted_for_good: self.purged.clone(), ..broker }));
     }
 
     /// Updates whether a broker is alive and draining its leadership.
-    pub fn change_broker(&mut self, id: i32, liveness: Liveness, draining: bool) {
+    pub(crate) fn change_broker(&mut self, id: i32, liveness: Liveness, draining: bool) {
         if let Some((info, broker)) = self.brokers.get(&id).cloned() {
             let info = BrokerInfo { alive: liveness == Liveness::Alive, ..info };
             self.set_broker(id, info, Broker { liveness, draining, ..broker });
@@ -277,7 +281,7 @@ impl Store {
     }
 
     /// Sets the partitions that a broker cannot serve.
-    pub fn set_offline(&mut self, id: i32, offline: BTreeSet<PartitionKey>) {
+    pub(crate) fn set_offline(&mut self, id: i32, offline: BTreeSet<PartitionKey>) {
         if let Some((info, broker)) = self.brokers.get(&id).cloned() {
             let offline = Offline::These(offline);
             let info = BrokerInfo { offline: Arc::new(offline.clone()), ..info };
@@ -286,7 +290,7 @@ impl Store {
     }
 
     /// Removes a feature from those that a broker declares.
-    pub fn remove_feature(&mut self, id: i32, name: &str) {
+    pub(crate) fn remove_feature(&mut self, id: i32, name: &str) {
         if let Some((mut info, broker)) = self.brokers.get(&id).cloned() {
             info.features.remove(name);
             self.set_broker(id, info, broker);
@@ -294,17 +298,17 @@ impl Store {
     }
 
     /// Returns whether this process created the store.
-    pub fn is_fresh(&self) -> bool {
+    pub(crate) fn is_fresh(&self) -> bool {
         self.fresh
     }
 
     /// Returns how far Milena has already read Apache Kafka's KRaft metadata log.
-    pub fn kafka_position(&self) -> Option<&str> {
+    pub(crate) fn kafka_position(&self) -> Option<&str> {
         self.kafka_position.as_deref()
     }
 
     /// Runs the controller until it has nothing left to do, and stores its decisions.
-    pub fn decide(&mut self) -> Result<(), FileError> {
+    pub(crate) fn decide(&mut self) -> Result<(), FileError> {
         for _ in 0..MAX_ROUNDS {
             self.confirm_alive();
             let plan = self.controller.plan(Timestamp::now());
@@ -327,7 +331,7 @@ impl Store {
     }
 
     /// Applies leaders' ISR changes, each as a compare-and-swap (safety rule 1).
-    pub fn change_isr(&mut self, changes: &[IsrChange]) -> Vec<Outcome> {
+    pub(crate) fn change_isr(&mut self, changes: &[IsrChange]) -> Vec<Outcome> {
         let states = changes.iter().map(|change| (change.key, &change.change.old, &change.change.new));
         let (writes, done) = self.controller.swap(states);
         if let Err(error) = self.write_partitions(writes) {
@@ -339,23 +343,23 @@ impl Store {
 
     /// Stores in the partition states whether each partition has records in the bucket, as reported by its
     /// leader.
-    pub fn change_remote(&mut self, changes: &[RemoteChange]) -> Result<(), FileError> {
+    pub(crate) fn change_remote(&mut self, changes: &[RemoteChange]) -> Result<(), FileError> {
         let writes = self.controller.change_remote(changes);
         self.write_partitions(writes)
     }
 
     /// Returns the controller.
-    pub fn controller(&mut self) -> &mut Controller {
+    pub(crate) fn controller(&mut self) -> &mut Controller {
         &mut self.controller
     }
 
     /// Returns the controller's next deadline.
-    pub fn next_deadline(&self) -> Option<Timestamp> {
+    pub(crate) fn next_deadline(&self) -> Option<Timestamp> {
         self.controller.next_deadline()
     }
 
     /// Queues a client's election requests for [`Store::decide`].
-    pub fn ask_elections(&mut self, topic: Uuid, requests: Vec<ElectionRequest>) {
+    pub(crate) fn ask_elections(&mut self, topic: Uuid, requests: Vec<ElectionRequest>) {
         self.controller.ask_elections(topic, requests);
     }
 

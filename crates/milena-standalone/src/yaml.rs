@@ -9,7 +9,7 @@ use serde_json::Value;
 ///
 /// # Errors
 /// It cannot be written as JSON.
-pub fn write(object: &impl Serialize) -> Result<String, String> {
+pub(crate) fn write(object: &impl Serialize) -> Result<String, String> {
     let value = serde_json::to_value(object).map_err(|error| error.to_string())?;
     serde_yaml::to_string(&value).map_err(|error| error.to_string())
 }
@@ -19,7 +19,7 @@ pub fn write(object: &impl Serialize) -> Result<String, String> {
 ///
 /// # Errors
 /// It cannot be written as JSON.
-pub fn write_fast(object: &impl Serialize) -> Result<String, String> {
+pub(crate) fn write_fast(object: &impl Serialize) -> Result<String, String> {
     serde_json::to_string_pretty(object).map_err(|error| error.to_string())
 }
 
@@ -27,7 +27,7 @@ pub fn write_fast(object: &impl Serialize) -> Result<String, String> {
 ///
 /// # Errors
 /// The text is invalid. The message omits the offending value, which may be secret.
-pub fn read<T: DeserializeOwned>(text: &str) -> Result<T, String> {
+pub(crate) fn read<T: DeserializeOwned>(text: &str) -> Result<T, String> {
     // Text that fails as JSON may still be a YAML flow mapping.
     if text.starts_with('{')
         && let Ok(object) = serde_json::from_str(text)
@@ -40,7 +40,7 @@ pub fn read<T: DeserializeOwned>(text: &str) -> Result<T, String> {
 }
 
 /// Removes the offending value from a serde error message.
-pub fn without_value(message: &str) -> String {
+pub(crate) fn without_value(message: &str) -> String {
     let expected = message.rsplit_once(", expected ");
     expected.map_or_else(|| message.to_owned(), |(_, expected)| format!("expected {expected}"))
 }
@@ -49,7 +49,7 @@ pub fn without_value(message: &str) -> String {
 ///
 /// # Errors
 /// The value does not match the type.
-pub fn object<T: DeserializeOwned>(value: &Value) -> Result<T, String> {
+pub(crate) fn object<T: DeserializeOwned>(value: &Value) -> Result<T, String> {
     serde_json::from_str(&value.to_string()).map_err(|error| {
         let message = error.to_string();
         // Drop the line and column from serde's message. They refer to the intermediate JSON, not to the
@@ -59,7 +59,7 @@ pub fn object<T: DeserializeOwned>(value: &Value) -> Result<T, String> {
 }
 
 /// Finds the field that makes [`object`] fail with `message`, by removing fields until the error changes.
-pub fn failing_field<T: DeserializeOwned>(value: &Value, message: &str) -> Vec<String> {
+pub(crate) fn failing_field<T: DeserializeOwned>(value: &Value, message: &str) -> Vec<String> {
     let mut path: Vec<String> = Vec::new();
     loop {
         let pointer: String = path.iter().map(|key| format!("/{}", escaped(key))).collect();
@@ -83,7 +83,7 @@ pub fn failing_field<T: DeserializeOwned>(value: &Value, message: &str) -> Vec<S
 ///
 /// `kept` is the result of parsing `given` as `T` and serializing it again. A field that `kept` lacks may
 /// still be known, because serialization omits default values.
-pub fn unknown<T: DeserializeOwned>(given: &Value, kept: &Value, path: &str) -> Option<Vec<String>> {
+pub(crate) fn unknown<T: DeserializeOwned>(given: &Value, kept: &Value, path: &str) -> Option<Vec<String>> {
     let below = |key: &str| format!("{path}/{}", escaped(key));
     match given.pointer(path)? {
         Value::Object(fields) => fields.iter().filter(|(_, value)| !value.is_null()).find_map(|(key, _)| {

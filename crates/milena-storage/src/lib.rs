@@ -61,8 +61,8 @@ pub use error::StorageError;
 pub use fs::{StagedFile, StateFile};
 pub use garbage::Garbage;
 pub use log::{
-    ActiveSegment, AppendInfo, Findings, FlushTask, Log, LogStart, OpenMode, RecoveryReport, Repair,
-    RepairSource, SealedSegment, SegmentStatus, Verification,
+    ActiveSegment, AppendInfo, Findings, Log, LogStart, OpenMode, RecoveryReport, Repair, RepairSource,
+    SealedSegment, SegmentStatus, Verification,
 };
 pub use producer::{Check, Origin, ProducerError, ProducerState};
 pub use read_ahead::{ReadAhead, limit_read_ahead, read_ahead_if};

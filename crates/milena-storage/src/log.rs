@@ -27,7 +27,7 @@ pub(crate) use replay::{marker_of, read_marker};
 pub(crate) use shared::{Offsets, Shared};
 
 pub use append::AppendInfo;
-pub use flush::FlushTask;
+pub(crate) use flush::FlushTask;
 pub use open::{LogStart, OpenMode, RecoveryReport};
 pub use repair::{Repair, RepairSource};
 pub use tiers::{ActiveSegment, SealedSegment};

@@ -108,7 +108,7 @@ pub enum ProducerError {
 
 /// A transaction marker, as stored in a control record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct EndTxnMarker {
+pub(crate) struct EndTxnMarker {
     /// `true` for a commit, `false` for an abort.
     pub commit: bool,
     /// Epoch of the transaction coordinator that wrote the marker.
@@ -166,7 +166,7 @@ pub struct ProducerState {
 
 impl ProducerState {
     /// Checks whether `batch` is new, a duplicate or invalid. Batches without a producer ID are always new.
-    pub fn check(&self, batch: &BatchHeader, origin: Origin) -> Result<Check, ProducerError> {
+    pub(crate) fn check(&self, batch: &BatchHeader, origin: Origin) -> Result<Check, ProducerError> {
         if batch.producer_id < 0 || origin == Origin::Replication {
             return Ok(Check::New);
         }
@@ -201,7 +201,7 @@ impl ProducerState {
     }
 
     /// Records a data batch that was appended at `base_offset`.
-    pub fn update(&mut self, batch: &BatchHeader, base_offset: i64) {
+    pub(crate) fn update(&mut self, batch: &BatchHeader, base_offset: i64) {
         if batch.producer_id < 0 || batch.is_control() {
             return;
         }
@@ -271,13 +271,17 @@ impl ProducerState {
     }
 
     /// Checks that a marker may be appended.
-    pub fn check_marker(&self, batch: &BatchHeader, marker: EndTxnMarker) -> Result<(), ProducerError> {
+    pub(crate) fn check_marker(
+        &self,
+        batch: &BatchHeader,
+        marker: EndTxnMarker,
+    ) -> Result<(), ProducerError> {
         self.check_epochs(batch.producer_id, batch.producer_epoch, Some(marker.coordinator_epoch))
     }
 
     /// Records an appended marker. Returns the first offset of the transaction that it ended, if one was
     /// open.
-    pub fn end_txn(&mut self, batch: &BatchHeader, marker: EndTxnMarker) -> Option<i64> {
+    pub(crate) fn end_txn(&mut self, batch: &BatchHeader, marker: EndTxnMarker) -> Option<i64> {
         let entry = self.producers.entry(batch.producer_id).or_default();
         entry.set_epoch(batch.producer_epoch);
         entry.coordinator_epoch = marker.coordinator_epoch;
@@ -309,7 +313,7 @@ impl ProducerState {
 
     /// Drops producers that have been idle for `expiration_ms` and have no open transaction. A producer
     /// without a timestamp counts as idle from now. Producers whose last timestamp is before `since_ms` are kept.
-    pub fn expire(&mut self, since_ms: i64, now_ms: i64, expiration_ms: i64) {
+    pub(crate) fn expire(&mut self, since_ms: i64, now_ms: i64, expiration_ms: i64) {
         self.producers.retain(|_, entry| {
             if entry.last_timestamp < 0 {
                 entry.last_timestamp = now_ms;

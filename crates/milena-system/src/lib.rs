@@ -8,9 +8,11 @@
 #[allow(missing_docs)]
 mod dispatch;
 #[cfg(all(target_os = "linux", not(feature = "portable")))]
+#[cfg_attr(feature = "testing", allow(unreachable_pub, reason = "exported unless `dispatch` wraps it"))]
 mod linux;
 mod panic;
 #[cfg(any(not(target_os = "linux"), feature = "portable", feature = "testing"))]
+#[cfg_attr(feature = "testing", allow(unreachable_pub, reason = "exported unless `dispatch` wraps it"))]
 mod portable;
 mod shared_memory;
 mod sync_dir;

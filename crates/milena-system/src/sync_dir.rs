@@ -7,7 +7,7 @@ use std::{
 };
 
 /// Recursively syncs every file and directory under `path`.
-pub fn sync_recursively(path: &Path) -> io::Result<()> {
+pub(crate) fn sync_recursively(path: &Path) -> io::Result<()> {
     for found in fs::read_dir(path)? {
         let found = found?;
         let (kind, name) = (found.file_type()?, found.file_name());

@@ -76,7 +76,7 @@ impl Text {
     }
 
     /// Returns whether all bytes decoded, so that any U+FFFD was in the file.
-    pub fn is_lossless(&self) -> bool {
+    pub(crate) fn is_lossless(&self) -> bool {
         !self.has_errors
     }
 }

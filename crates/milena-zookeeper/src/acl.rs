@@ -9,24 +9,24 @@ use crate::{
 };
 
 /// Permission bits.
-pub mod perms {
+pub(crate) mod perms {
     /// Read the node's data and list its children.
-    pub const READ: i32 = 1;
+    pub(crate) const READ: i32 = 1;
     /// Write the node's data.
-    pub const WRITE: i32 = 2;
+    pub(crate) const WRITE: i32 = 2;
     /// Create children.
-    pub const CREATE: i32 = 4;
+    pub(crate) const CREATE: i32 = 4;
     /// Delete children.
-    pub const DELETE: i32 = 8;
+    pub(crate) const DELETE: i32 = 8;
     /// Change the ACL.
-    pub const ADMIN: i32 = 16;
+    pub(crate) const ADMIN: i32 = 16;
     /// All permissions.
-    pub const ALL: i32 = 31;
+    pub(crate) const ALL: i32 = 31;
 }
 
 /// An identity within an authentication scheme.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Id {
+pub(crate) struct Id {
     /// `world`, `auth` or `digest`.
     pub scheme: String,
     /// `anyone` for `world`, empty for `auth`, or the user name and password digest for `digest`.
@@ -35,7 +35,7 @@ pub struct Id {
 
 /// An ACL entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Acl {
+pub(crate) struct Acl {
     /// The granted [`perms`] bits.
     pub permissions: i32,
     /// The identity that has these permissions.
@@ -44,19 +44,19 @@ pub struct Acl {
 
 impl Acl {
     /// Decodes an entry.
-    pub fn read(reader: &mut Reader<'_>) -> Result<Acl, Malformed> {
+    pub(crate) fn read(reader: &mut Reader<'_>) -> Result<Acl, Malformed> {
         let permissions = reader.int()?;
         let (scheme, id) = (reader.text()?.to_owned(), reader.text()?.to_owned());
         Ok(Acl { permissions, id: Id { scheme, id } })
     }
 
     /// Encodes the entry.
-    pub fn write(&self, frame: &mut Frame) {
+    pub(crate) fn write(&self, frame: &mut Frame) {
         frame.int(self.permissions).text(&self.id.scheme).text(&self.id.id);
     }
 
     /// Returns the entry's memory usage in bytes.
-    pub fn size(&self) -> usize {
+    pub(crate) fn size(&self) -> usize {
         size_of::<Acl>() + self.id.scheme.len() + self.id.id.len()
     }
 }
@@ -67,10 +67,10 @@ const MAX_ENTRIES: usize = 256;
 /// Maximum length of a user name in bytes.
 const MAX_USER_BYTES: usize = 1024;
 /// Maximum number of identities of one connection.
-pub const MAX_IDENTITIES: usize = 32;
+pub(crate) const MAX_IDENTITIES: usize = 32;
 
 /// Returns the ACL that grants everything to everyone, which Kafka's tools and most clients use.
-pub fn open() -> Vec<Acl> {
+pub(crate) fn open() -> Vec<Acl> {
     vec![Acl { permissions: perms::ALL, id: Id { scheme: "world".to_owned(), id: "anyone".to_owned() } }]
 }
 
@@ -79,7 +79,7 @@ pub fn open() -> Vec<Acl> {
 /// # Errors
 /// Returns `AuthFailed` for any scheme other than `digest`, and for a user name longer than
 /// [`MAX_USER_BYTES`].
-pub fn identify(scheme: &str, credentials: &[u8]) -> Result<Id, Code> {
+pub(crate) fn identify(scheme: &str, credentials: &[u8]) -> Result<Id, Code> {
     if scheme != "digest" {
         return Err(Code::AuthFailed);
     }
@@ -96,7 +96,7 @@ pub fn identify(scheme: &str, credentials: &[u8]) -> Result<Id, Code> {
 /// # Errors
 /// Returns `InvalidAcl` if the ACL is empty, has more than [`MAX_ENTRIES`] entries, or has an invalid
 /// identity.
-pub fn resolve(requested: Vec<Acl>, client: &[Id]) -> Result<Vec<Acl>, Code> {
+pub(crate) fn resolve(requested: Vec<Acl>, client: &[Id]) -> Result<Vec<Acl>, Code> {
     let mut resolved: Vec<Acl> = Vec::new();
     let mut add = |acl: Acl| {
         if resolved.len() <= MAX_ENTRIES && !resolved.contains(&acl) {
@@ -120,7 +120,7 @@ pub fn resolve(requested: Vec<Acl>, client: &[Id]) -> Result<Vec<Acl>, Code> {
 ///
 /// # Errors
 /// Returns `NoAuth` if it does not.
-pub fn check(list: &[Acl], client: &[Id], permission: i32) -> Result<(), Code> {
+pub(crate) fn check(list: &[Acl], client: &[Id], permission: i32) -> Result<(), Code> {
     let is_world = |id: &Id| id.scheme == "world" && id.id == "anyone";
     let allows =
         |acl: &Acl| acl.permissions & permission != 0 && (is_world(&acl.id) || client.contains(&acl.id));

@@ -37,7 +37,7 @@ pub enum Code {
 
 impl Code {
     /// Returns the code's value on the wire.
-    pub fn number(self) -> i32 {
+    pub(crate) fn number(self) -> i32 {
         match self {
             Code::SystemError => -1,
             Code::RuntimeInconsistency => -2,

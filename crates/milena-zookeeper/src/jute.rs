@@ -10,16 +10,16 @@ pub struct Malformed;
 
 /// Decodes fields in sequence.
 #[derive(Clone, Copy, Debug)]
-pub struct Reader<'a>(&'a [u8]);
+pub(crate) struct Reader<'a>(&'a [u8]);
 
 impl<'a> Reader<'a> {
     /// Creates a reader over these bytes.
-    pub fn new(bytes: &'a [u8]) -> Reader<'a> {
+    pub(crate) fn new(bytes: &'a [u8]) -> Reader<'a> {
         Reader(bytes)
     }
 
     /// Returns the unread bytes.
-    pub fn rest(&self) -> &'a [u8] {
+    pub(crate) fn rest(&self) -> &'a [u8] {
         self.0
     }
 
@@ -30,17 +30,17 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads an `int`.
-    pub fn int(&mut self) -> Result<i32, Malformed> {
+    pub(crate) fn int(&mut self) -> Result<i32, Malformed> {
         self.array().map(i32::from_be_bytes)
     }
 
     /// Reads a `long`.
-    pub fn long(&mut self) -> Result<i64, Malformed> {
+    pub(crate) fn long(&mut self) -> Result<i64, Malformed> {
         self.array().map(i64::from_be_bytes)
     }
 
     /// Reads a `boolean`.
-    pub fn bool(&mut self) -> Result<bool, Malformed> {
+    pub(crate) fn bool(&mut self) -> Result<bool, Malformed> {
         self.array().map(|[byte]| byte != 0)
     }
 
@@ -53,7 +53,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads a `buffer`.
-    pub fn buffer(&mut self) -> Result<Option<&'a [u8]>, Malformed> {
+    pub(crate) fn buffer(&mut self) -> Result<Option<&'a [u8]>, Malformed> {
         let Some(length) = self.length()? else { return Ok(None) };
         let (head, rest) = self.0.split_at_checked(length).ok_or(Malformed)?;
         self.0 = rest;
@@ -61,12 +61,12 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads a `ustring`, treating null as empty.
-    pub fn text(&mut self) -> Result<&'a str, Malformed> {
+    pub(crate) fn text(&mut self) -> Result<&'a str, Malformed> {
         std::str::from_utf8(self.buffer()?.unwrap_or_default()).map_err(|_| Malformed)
     }
 
     /// Reads a `vector`, treating null as empty.
-    pub fn list<T>(
+    pub(crate) fn list<T>(
         &mut self,
         mut one: impl FnMut(&mut Self) -> Result<T, Malformed>,
     ) -> Result<Vec<T>, Malformed> {
@@ -77,28 +77,28 @@ impl<'a> Reader<'a> {
 
 /// Builds a length-prefixed frame.
 #[derive(Clone, Debug)]
-pub struct Frame(Vec<u8>);
+pub(crate) struct Frame(Vec<u8>);
 
 impl Frame {
     /// Creates an empty frame.
-    pub fn new() -> Frame {
+    pub(crate) fn new() -> Frame {
         Frame(vec![0; 4])
     }
 
     /// Writes an `int`.
-    pub fn int(&mut self, value: i32) -> &mut Frame {
+    pub(crate) fn int(&mut self, value: i32) -> &mut Frame {
         self.0.extend_from_slice(&value.to_be_bytes());
         self
     }
 
     /// Writes a `long`.
-    pub fn long(&mut self, value: i64) -> &mut Frame {
+    pub(crate) fn long(&mut self, value: i64) -> &mut Frame {
         self.0.extend_from_slice(&value.to_be_bytes());
         self
     }
 
     /// Writes a `boolean`.
-    pub fn bool(&mut self, value: bool) -> &mut Frame {
+    pub(crate) fn bool(&mut self, value: bool) -> &mut Frame {
         self.0.push(value.into());
         self
     }
@@ -110,26 +110,26 @@ impl Frame {
     }
 
     /// Writes a `buffer`.
-    pub fn buffer(&mut self, value: Option<&[u8]>) -> &mut Frame {
+    pub(crate) fn buffer(&mut self, value: Option<&[u8]>) -> &mut Frame {
         let Some(value) = value else { return self.int(-1) };
         self.length(value.len()).0.extend_from_slice(value);
         self
     }
 
     /// Writes a `ustring`.
-    pub fn text(&mut self, value: &str) -> &mut Frame {
+    pub(crate) fn text(&mut self, value: &str) -> &mut Frame {
         self.buffer(Some(value.as_bytes()))
     }
 
     /// Writes a `vector`.
-    pub fn list<T>(&mut self, all: &[T], mut one: impl FnMut(&mut Frame, &T)) -> &mut Frame {
+    pub(crate) fn list<T>(&mut self, all: &[T], mut one: impl FnMut(&mut Frame, &T)) -> &mut Frame {
         self.length(all.len());
         all.iter().for_each(|each| one(self, each));
         self
     }
 
     /// Fills in the length prefix and returns the encoded frame.
-    pub fn finish(mut self) -> Bytes {
+    pub(crate) fn finish(mut self) -> Bytes {
         let length = u32::try_from(self.0.len().saturating_sub(4)).unwrap_or(u32::MAX);
         if let Some(head) = self.0.first_chunk_mut() {
             *head = length.to_be_bytes();

@@ -6,7 +6,7 @@ use crate::error::Code;
 ///
 /// # Errors
 /// Returns `BadArguments` if the path is invalid.
-pub fn check(path: &str) -> Result<(), Code> {
+pub(crate) fn check(path: &str) -> Result<(), Code> {
     if path == "/" {
         return Ok(());
     }
@@ -20,7 +20,7 @@ fn is_forbidden(character: char) -> bool {
 }
 
 /// Splits a path into the parent's path and the node's name.
-pub fn split(path: &str) -> (&str, &str) {
+pub(crate) fn split(path: &str) -> (&str, &str) {
     match path.rsplit_once('/') {
         Some(("", name)) => ("/", name),
         Some(parts) => parts,

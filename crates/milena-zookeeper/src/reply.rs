@@ -8,7 +8,7 @@ use crate::{acl::Acl, error::Code, jute::Frame, stat::Stat, tree::Event};
 
 /// The body of a response.
 #[derive(Clone, Debug)]
-pub enum Reply {
+pub(crate) enum Reply {
     /// Success, with an empty body.
     Done,
     /// A node's `Stat`.
@@ -27,7 +27,7 @@ pub enum Reply {
 
 /// The result of one operation in a transaction.
 #[derive(Clone, Debug)]
-pub enum Step {
+pub(crate) enum Step {
     /// A node was created.
     Created(Arc<str>, Option<Stat>),
     /// A node was deleted.
@@ -93,7 +93,7 @@ impl Step {
 }
 
 /// Encodes a response. `zxid` is the ID of the latest transaction.
-pub fn encode_response(xid: i32, zxid: i64, outcome: &Result<Reply, Code>) -> Bytes {
+pub(crate) fn encode_response(xid: i32, zxid: i64, outcome: &Result<Reply, Code>) -> Bytes {
     let mut frame = Frame::new();
     frame.int(xid).long(zxid);
     match outcome {
@@ -106,7 +106,7 @@ pub fn encode_response(xid: i32, zxid: i64, outcome: &Result<Reply, Code>) -> By
 }
 
 /// Encodes a watch event.
-pub fn event(path: &str, event: Event) -> Bytes {
+pub(crate) fn event(path: &str, event: Event) -> Bytes {
     let kind = match event {
         Event::Created => 1,
         Event::Deleted => 2,
@@ -120,7 +120,7 @@ pub fn event(path: &str, event: Event) -> Bytes {
 }
 
 /// Encodes a connect response. A `session` of `None` tells the client that its session has expired.
-pub fn connected(session: Option<(i64, Duration, [u8; 16])>, knows_read_only: bool) -> Bytes {
+pub(crate) fn connected(session: Option<(i64, Duration, [u8; 16])>, knows_read_only: bool) -> Bytes {
     let (id, timeout, password) = session.unwrap_or_default();
     let mut frame = Frame::new();
     frame.int(0).int(i32::try_from(timeout.as_millis()).unwrap_or(i32::MAX)).long(id).buffer(Some(&password));

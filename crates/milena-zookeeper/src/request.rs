@@ -10,7 +10,7 @@ pub const PING: i32 = -2;
 
 /// A request to create or resume a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Connect<'a> {
+pub(crate) struct Connect<'a> {
     /// The requested session timeout in milliseconds.
     pub timeout_ms: i32,
     /// The session ID, or 0 for a new session.
@@ -23,7 +23,7 @@ pub struct Connect<'a> {
 
 impl<'a> Connect<'a> {
     /// Decodes the first frame of a connection.
-    pub fn read(frame: &'a [u8]) -> Result<Connect<'a>, Malformed> {
+    pub(crate) fn read(frame: &'a [u8]) -> Result<Connect<'a>, Malformed> {
         let mut reader = Reader::new(frame);
         // The protocol version has always been 0. The client's last seen zxid is irrelevant, because sessions
         // do not survive a server restart.
@@ -36,7 +36,7 @@ impl<'a> Connect<'a> {
 
 /// A request header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct RequestHeader {
+pub(crate) struct RequestHeader {
     /// The client's correlation ID.
     pub xid: i32,
     /// The request type (`ZooDefs.OpCode`).
@@ -45,7 +45,7 @@ pub struct RequestHeader {
 
 impl RequestHeader {
     /// Decodes the header, and returns it with the request body.
-    pub fn read(frame: &[u8]) -> Result<(RequestHeader, &[u8]), Malformed> {
+    pub(crate) fn read(frame: &[u8]) -> Result<(RequestHeader, &[u8]), Malformed> {
         let mut reader = Reader::new(frame);
         let head = RequestHeader { xid: reader.int()?, kind: reader.int()? };
         Ok((head, reader.rest()))
@@ -54,7 +54,7 @@ impl RequestHeader {
 
 /// A request.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Request<'a> {
+pub(crate) enum Request<'a> {
     /// Creates a node. `flags` selects ephemeral and sequential mode.
     Create { path: &'a str, data: Option<&'a [u8]>, acl: Vec<Acl>, flags: i32, wants_stat: bool },
     /// Deletes a node.
@@ -91,7 +91,7 @@ pub enum Request<'a> {
 
 impl<'a> Request<'a> {
     /// Decodes a request body of the given type.
-    pub fn read(kind: i32, body: &'a [u8]) -> Result<Request<'a>, Malformed> {
+    pub(crate) fn read(kind: i32, body: &'a [u8]) -> Result<Request<'a>, Malformed> {
         let mut reader = Reader::new(body);
         let from = &mut reader;
         Ok(match kind {

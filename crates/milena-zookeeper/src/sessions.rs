@@ -9,7 +9,7 @@ const TIMEOUTS: (Duration, Duration) = (Duration::from_secs(4), Duration::from_s
 
 /// A client's session.
 #[derive(Clone, Debug)]
-pub struct Session {
+pub(crate) struct Session {
     /// The password required to resume the session.
     pub password: [u8; 16],
     /// Inactivity period after which the session expires.
@@ -22,7 +22,7 @@ pub struct Session {
 
 /// All live sessions.
 #[derive(Debug)]
-pub struct Sessions {
+pub(crate) struct Sessions {
     all: HashMap<i64, Session>,
     next: i64,
     most: usize,
@@ -31,12 +31,12 @@ pub struct Sessions {
 impl Sessions {
     /// Creates a table for at most `most` sessions. IDs are derived from the start time so that they are not
     /// reused after a restart.
-    pub fn new(unix_ms: i64, most: usize) -> Sessions {
+    pub(crate) fn new(unix_ms: i64, most: usize) -> Sessions {
         Sessions { all: HashMap::new(), next: (unix_ms & 0xff_ffff_ffff) << 16, most }
     }
 
     /// Creates a session and returns its ID, or `None` if the limit is reached.
-    pub fn begin(&mut self, timeout_ms: i32, password: [u8; 16], now: Duration) -> Option<i64> {
+    pub(crate) fn begin(&mut self, timeout_ms: i32, password: [u8; 16], now: Duration) -> Option<i64> {
         if self.all.len() >= self.most {
             return None;
         }
@@ -47,7 +47,7 @@ impl Sessions {
     }
 
     /// Resumes a session if it still exists and the password matches.
-    pub fn resume(
+    pub(crate) fn resume(
         &mut self,
         id: i64,
         password: &[u8],
@@ -61,30 +61,30 @@ impl Sessions {
     }
 
     /// Returns the session with this ID.
-    pub fn get_mut(&mut self, id: i64) -> Option<&mut Session> {
+    pub(crate) fn get_mut(&mut self, id: i64) -> Option<&mut Session> {
         self.all.get_mut(&id)
     }
 
     /// Records activity on a session.
-    pub fn touch(&mut self, id: i64, now: Duration) {
+    pub(crate) fn touch(&mut self, id: i64, now: Duration) {
         if let Some(session) = self.all.get_mut(&id) {
             session.heard = now;
         }
     }
 
     /// Removes a session.
-    pub fn end(&mut self, id: i64) -> Option<Session> {
+    pub(crate) fn end(&mut self, id: i64) -> Option<Session> {
         self.all.remove(&id)
     }
 
     /// Returns the IDs of the sessions that have timed out.
-    pub fn expired(&self, now: Duration) -> Vec<i64> {
+    pub(crate) fn expired(&self, now: Duration) -> Vec<i64> {
         let is_over = |session: &Session| session.ends() <= now;
         self.all.iter().filter(|(_, session)| is_over(session)).map(|(id, _)| *id).collect()
     }
 
     /// Returns the earliest session deadline.
-    pub fn next_end(&self) -> Option<Duration> {
+    pub(crate) fn next_end(&self) -> Option<Duration> {
         self.all.values().map(Session::ends).min()
     }
 }

@@ -4,7 +4,7 @@ use crate::jute::Frame;
 
 /// ZooKeeper's `Stat` structure.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Stat {
+pub(crate) struct Stat {
     /// The zxid that created the node.
     pub created: i64,
     /// The zxid of the last data change.
@@ -31,7 +31,7 @@ pub struct Stat {
 
 impl Stat {
     /// Encodes the structure.
-    pub fn write(&self, frame: &mut Frame) {
+    pub(crate) fn write(&self, frame: &mut Frame) {
         frame.long(self.created).long(self.modified).long(self.created_ms).long(self.modified_ms);
         frame.int(self.version).int(self.children_version).int(self.acl_version).long(self.owner);
         frame.int(self.data_length).int(self.children).long(self.children_modified);
@@ -39,6 +39,6 @@ impl Stat {
 }
 
 /// Converts a count to the protocol's `int`, saturating on overflow.
-pub fn count(number: usize) -> i32 {
+pub(crate) fn count(number: usize) -> i32 {
     i32::try_from(number).unwrap_or(i32::MAX)
 }

@@ -28,7 +28,7 @@ const NODE_OVERHEAD: usize = 256;
 
 /// A watch event type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Event {
+pub(crate) enum Event {
     /// The node was created.
     Created,
     /// The node was deleted.
@@ -41,7 +41,7 @@ pub enum Event {
 
 /// The client, zxid and time of a write to a znode.
 #[derive(Clone, Copy, Debug)]
-pub struct Change<'a> {
+pub(crate) struct Change<'a> {
     /// The client's identities.
     pub client: &'a [Id],
     /// The transaction ID.
@@ -52,7 +52,7 @@ pub struct Change<'a> {
 
 /// A znode's data, ACL and metadata, without its list of children.
 #[derive(Clone, Debug)]
-pub struct Content {
+pub(crate) struct Content {
     /// The data, or `None` if it is null.
     pub data: Option<Bytes>,
     /// The ACL.
@@ -78,7 +78,7 @@ enum Undo {
 
 /// All client-created nodes.
 #[derive(Debug)]
-pub struct Tree {
+pub(crate) struct Tree {
     nodes: HashMap<Arc<str>, Node>,
     /// Paths of ephemeral nodes, by session.
     owned: HashMap<i64, BTreeSet<Arc<str>>>,
@@ -90,7 +90,7 @@ pub struct Tree {
 
 impl Tree {
     /// Creates a tree that has only the root node.
-    pub fn new(limits: Limits, zxid: i64, ms: i64) -> Tree {
+    pub(crate) fn new(limits: Limits, zxid: i64, ms: i64) -> Tree {
         let mut tree = Tree {
             nodes: HashMap::new(),
             owned: HashMap::new(),
@@ -107,28 +107,28 @@ impl Tree {
     }
 
     /// Returns the number of nodes.
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.nodes.len()
     }
 
     /// Returns the memory usage of all nodes in bytes.
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
 
     /// Returns the number of ephemeral nodes.
-    pub fn owned(&self) -> usize {
+    pub(crate) fn owned(&self) -> usize {
         self.owned.values().map(BTreeSet::len).sum()
     }
 
     /// Returns a node's data, ACL and `Stat`.
-    pub fn get(&self, path: &str) -> Option<(&Content, Stat)> {
+    pub(crate) fn get(&self, path: &str) -> Option<(&Content, Stat)> {
         let node = self.nodes.get(path)?;
         Some((&node.content, node.stat()))
     }
 
     /// Returns the names of a node's children.
-    pub fn children(&self, path: &str) -> Option<impl Iterator<Item = &str>> {
+    pub(crate) fn children(&self, path: &str) -> Option<impl Iterator<Item = &str>> {
         self.nodes.get(path).map(|node| node.children.iter().map(|name| &**name))
     }
 
@@ -137,7 +137,7 @@ impl Tree {
     ///
     /// # Errors
     /// Returns the same error codes as ZooKeeper, or `SystemError` if a limit is reached.
-    pub fn create(
+    pub(crate) fn create(
         &mut self,
         requested: &str,
         data: Option<Bytes>,
@@ -180,7 +180,7 @@ impl Tree {
     ///
     /// # Errors
     /// Returns the same error codes as ZooKeeper.
-    pub fn delete(&mut self, path: &str, version: i32, change: Change<'_>) -> Result<(), Code> {
+    pub(crate) fn delete(&mut self, path: &str, version: i32, change: Change<'_>) -> Result<(), Code> {
         let (parent, _) = path::split(path);
         let above = self.nodes.get(parent).ok_or(Code::NoNode)?;
         let node = self.nodes.get(path).ok_or(Code::NoNode)?;
@@ -200,7 +200,7 @@ impl Tree {
     ///
     /// # Errors
     /// Returns the same error codes as ZooKeeper, or `SystemError` if a limit is reached.
-    pub fn set_data(
+    pub(crate) fn set_data(
         &mut self,
         path: &str,
         data: Option<Bytes>,
@@ -230,7 +230,7 @@ impl Tree {
     ///
     /// # Errors
     /// Returns the same error codes as ZooKeeper, or `SystemError` if a limit is reached.
-    pub fn set_acl(
+    pub(crate) fn set_acl(
         &mut self,
         path: &str,
         acl: Vec<Acl>,
@@ -256,27 +256,27 @@ impl Tree {
     ///
     /// # Errors
     /// Returns the same error codes as ZooKeeper.
-    pub fn check(&self, path: &str, version: i32, client: &[Id]) -> Result<(), Code> {
+    pub(crate) fn check(&self, path: &str, version: i32, client: &[Id]) -> Result<(), Code> {
         let content = &self.nodes.get(path).ok_or(Code::NoNode)?.content;
         acl::check(&content.acl, client, perms::READ)?;
         check_version(version, content.stat.version)
     }
 
     /// Deletes a session's ephemeral nodes.
-    pub fn end_session(&mut self, session: i64, zxid: i64) {
+    pub(crate) fn end_session(&mut self, session: i64, zxid: i64) {
         for path in self.owned.remove(&session).unwrap_or_default() {
             self.remove(&path, zxid);
         }
     }
 
     /// Commits the current transaction and returns its events in order.
-    pub fn commit(&mut self) -> Vec<(Arc<str>, Event)> {
+    pub(crate) fn commit(&mut self) -> Vec<(Arc<str>, Event)> {
         self.undo.clear();
         std::mem::take(&mut self.events)
     }
 
     /// Undoes all changes since the last commit.
-    pub fn roll_back(&mut self) {
+    pub(crate) fn roll_back(&mut self) {
         self.events.clear();
         while let Some(undo) = self.undo.pop() {
             match undo {
@@ -374,7 +374,7 @@ fn content(data: Option<Bytes>, acl: Vec<Acl>, owner: i64, change: Change<'_>) -
 }
 
 /// Appends a 10-digit sequence number to a path.
-pub fn numbered(path: &str, number: i32) -> Arc<str> {
+pub(crate) fn numbered(path: &str, number: i32) -> Arc<str> {
     Arc::from(format!("{path}{number:010}"))
 }
 
@@ -394,7 +394,7 @@ fn size(path: &str, content: &Content) -> usize {
 ///
 /// # Errors
 /// Returns `BadVersion` on a mismatch.
-pub fn check_version(named: i32, version: i32) -> Result<(), Code> {
+pub(crate) fn check_version(named: i32, version: i32) -> Result<(), Code> {
     if named == -1 || named == version { Ok(()) } else { Err(Code::BadVersion) }
 }
 

@@ -9,7 +9,7 @@ use crate::cluster::{Assignment, Broker, Client, Cluster, Config, Endpoint, Part
 
 /// The kind of znode that a path refers to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum NodeKind<'a> {
+pub(crate) enum NodeKind<'a> {
     /// `/`, which has both generated and client-created children.
     Root,
     /// A node without data that always exists and has these children.
@@ -53,7 +53,7 @@ pub enum NodeKind<'a> {
 }
 
 /// Children of the root that always exist, in addition to client-created nodes.
-pub const TOP: [&str; 9] = [
+pub(crate) const TOP: [&str; 9] = [
     "admin",
     "brokers",
     "cluster",
@@ -73,7 +73,7 @@ const ALL_BROKERS: &str = "<default>";
 
 impl<'a> NodeKind<'a> {
     /// Classifies a valid path.
-    pub fn of(path: &'a str) -> NodeKind<'a> {
+    pub(crate) fn of(path: &'a str) -> NodeKind<'a> {
         let parts: Vec<&str> = path.split('/').skip(1).collect();
         match *parts.as_slice() {
             [""] => NodeKind::Root,
@@ -122,7 +122,7 @@ fn number(text: &str) -> Option<i32> {
 
 /// A znode that is generated from Kafka metadata instead of stored.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct GeneratedNode {
+pub(crate) struct GeneratedNode {
     /// The znode's data, if it has any.
     pub data: Option<Vec<u8>>,
     /// The znode's data version, for znodes whose version follows from Kafka metadata, such as a partition's
@@ -136,7 +136,7 @@ pub struct GeneratedNode {
 
 /// Generates a node, or returns `None` if it does not exist. `since_ms` is reported as the brokers' start
 /// time.
-pub fn generate(
+pub(crate) fn generate(
     cluster: &impl Cluster,
     place: NodeKind<'_>,
     client: &Client,
@@ -212,7 +212,7 @@ pub fn generate(
 }
 
 /// Returns the children of a znode that is derived from the cluster's metadata, such as `/brokers/ids`.
-pub fn children(cluster: &impl Cluster, place: NodeKind<'_>) -> Option<Vec<String>> {
+pub(crate) fn children(cluster: &impl Cluster, place: NodeKind<'_>) -> Option<Vec<String>> {
     let numbers = |all: Vec<i32>| all.iter().map(i32::to_string).collect();
     Some(match place {
         NodeKind::Folder(children) => children.iter().map(|name| (*name).to_owned()).collect(),
@@ -314,7 +314,7 @@ struct IdNode<'a> {
 }
 
 /// Encodes a config in Kafka's node format.
-pub fn config(config: &Config) -> Vec<u8> {
+pub(crate) fn config(config: &Config) -> Vec<u8> {
     #[derive(Serialize)]
     struct Node<'a> {
         version: i32,

@@ -13,7 +13,7 @@ pub type ConnectionId = u64;
 
 /// The kind of a watch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum WatchKind {
+pub(crate) enum WatchKind {
     /// Watches the node's existence and data.
     Data,
     /// Watches the node's existence and children.
@@ -22,7 +22,7 @@ pub enum WatchKind {
 
 /// All watches. A watch belongs to a connection and is removed when the connection closes.
 #[derive(Debug, Default)]
-pub struct Watches {
+pub(crate) struct Watches {
     by_path: BTreeMap<(Arc<str>, WatchKind), BTreeSet<ConnectionId>>,
     by_connection: HashMap<ConnectionId, BTreeSet<(Arc<str>, WatchKind)>>,
     bytes: usize,
@@ -33,27 +33,27 @@ const WATCH_OVERHEAD: usize = 160;
 
 impl Watches {
     /// Returns the number of watches.
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.by_connection.values().map(BTreeSet::len).sum()
     }
 
     /// Returns the number of watching connections and the number of watched nodes.
-    pub fn count_connections_and_paths(&self) -> (usize, usize) {
+    pub(crate) fn count_connections_and_paths(&self) -> (usize, usize) {
         (self.by_connection.len(), self.by_path.len())
     }
 
     /// Returns the memory usage of all watches in bytes.
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
 
     /// Returns whether there are no watches.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.by_path.is_empty()
     }
 
     /// Adds a watch.
-    pub fn add(&mut self, connection: ConnectionId, path: &str, of: WatchKind) {
+    pub(crate) fn add(&mut self, connection: ConnectionId, path: &str, of: WatchKind) {
         let path = match self.by_path.range((Arc::from(path), of)..).next() {
             Some(((known, _), _)) if **known == *path => known.clone(),
             _ => Arc::from(path),
@@ -65,7 +65,7 @@ impl Watches {
     }
 
     /// Removes the watches that an event triggers, and returns the connections to notify.
-    pub fn take(&mut self, path: &str, event: Event) -> BTreeSet<ConnectionId> {
+    pub(crate) fn take(&mut self, path: &str, event: Event) -> BTreeSet<ConnectionId> {
         let all: &[WatchKind] = match event {
             Event::Created | Event::Changed => &[WatchKind::Data],
             Event::Children => &[WatchKind::Children],
@@ -83,7 +83,7 @@ impl Watches {
     }
 
     /// Removes all watches of a connection.
-    pub fn end(&mut self, connection: ConnectionId) {
+    pub(crate) fn end(&mut self, connection: ConnectionId) {
         for watch in self.by_connection.remove(&connection).unwrap_or_default() {
             self.bytes = self.bytes.saturating_sub(WATCH_OVERHEAD + watch.0.len());
             if let Some(connections) = self.by_path.get_mut(&watch) {
@@ -96,7 +96,7 @@ impl Watches {
     }
 
     /// Returns the watched paths at or below `path`.
-    pub fn under(&self, path: &str) -> Vec<Arc<str>> {
+    pub(crate) fn under(&self, path: &str) -> Vec<Arc<str>> {
         let from = (Bound::Included((Arc::from(path), WatchKind::Data)), Bound::Unbounded);
         let mut found: Vec<Arc<str>> = Vec::new();
         for (watched, _) in self.by_path.range::<(Arc<str>, WatchKind), _>(from).map(|(watch, _)| watch) {

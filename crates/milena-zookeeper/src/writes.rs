@@ -15,7 +15,7 @@ const MAX_PENDING_CONFIGS: usize = 100;
 
 /// The effect of a write to one of Kafka's znodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Effect {
+pub(crate) enum Effect {
     /// The write asks for a change to the Kafka cluster, such as creating a topic, which the caller must
     /// apply.
     ClusterChange(ClusterChange),
@@ -26,16 +26,16 @@ pub enum Effect {
 /// Configs of topics that do not exist yet, because Kafka's tools write the config before the topic. The
 /// oldest are evicted first.
 #[derive(Debug, Default)]
-pub struct PendingConfigs(Vec<(String, Config)>);
+pub(crate) struct PendingConfigs(Vec<(String, Config)>);
 
 impl PendingConfigs {
     /// Returns the config stored for a future topic.
-    pub fn get(&self, topic: &str) -> Option<&Config> {
+    pub(crate) fn get(&self, topic: &str) -> Option<&Config> {
         self.0.iter().find(|(name, _)| name == topic).map(|(_, config)| config)
     }
 
     /// Discards the pending config of a topic once the attempt to create the topic has succeeded or failed.
-    pub fn forget(&mut self, topic: &str) {
+    pub(crate) fn forget(&mut self, topic: &str) {
         self.0.retain(|(name, _)| name != topic);
     }
 
@@ -52,7 +52,7 @@ impl PendingConfigs {
 ///
 /// # Errors
 /// Returns `NodeExists`, `BadArguments`, or `NoAuth` if clients cannot create this node.
-pub fn create(
+pub(crate) fn create(
     cluster: &impl Cluster,
     drafts: &mut PendingConfigs,
     place: NodeKind<'_>,
@@ -81,7 +81,7 @@ pub fn create(
 ///
 /// # Errors
 /// Returns `BadArguments`, or `NoAuth` if clients cannot write this node.
-pub fn set(
+pub(crate) fn set(
     cluster: &impl Cluster,
     drafts: &mut PendingConfigs,
     place: NodeKind<'_>,

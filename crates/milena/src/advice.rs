@@ -5,7 +5,7 @@ use milena_admin::{AuthenticationFailure, ConnectionFailure, Endpoint, Error, Ka
 use crate::output::escape::shell_word;
 
 /// Returns a hint for `error`, if there is a useful one.
-pub fn for_error(error: &Error) -> Option<String> {
+pub(crate) fn for_error(error: &Error) -> Option<String> {
     let text = match error {
         Error::Connect { endpoint: Server::Registry(_), cause }
         | Error::Lost { endpoint: Server::Registry(_), cause } => match cause {

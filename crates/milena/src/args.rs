@@ -13,8 +13,8 @@ use crate::commands::{
     quotas, reassignments, schemas, support_bundle, topics, traffic, transactions, users,
 };
 
-pub use kubectl_order::normalize_order;
-pub use properties::collect_properties;
+pub(crate) use kubectl_order::normalize_order;
+pub(crate) use properties::collect_properties;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -32,7 +32,7 @@ word order also works: `milena get topics`, `milena delete topic orders`.";
 /// A command-line client for Apache Kafka and Milena clusters.
 #[derive(Debug, Parser)]
 #[command(name = "milena", version, after_help = EXAMPLES, max_term_width = 100)]
-pub struct Args {
+pub(crate) struct Args {
     #[command(flatten)]
     pub connect: Connect,
 
@@ -65,7 +65,7 @@ pub struct Args {
 /// Options that select the cluster and configure the connection.
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Cluster")]
-pub struct Connect {
+pub(crate) struct Connect {
     /// Name of a saved profile with these options [default: $MILENA_PROFILE, or the current profile]
     #[arg(long, global = true, value_name = "NAME")]
     pub profile: Option<String>,
@@ -106,7 +106,7 @@ pub struct Connect {
 
 impl Connect {
     /// Returns true if a flag, or running as a kubectl plugin, selects a cluster in Kubernetes.
-    pub fn selects_kafka_cluster(&self) -> bool {
+    pub(crate) fn selects_kafka_cluster(&self) -> bool {
         self.cluster.is_some()
             || self.namespace.is_some()
             || self.context.is_some()
@@ -117,7 +117,7 @@ impl Connect {
 
 /// The output format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum Output {
+pub(crate) enum Output {
     /// A table.
     Table,
     /// A table with more columns.
@@ -132,7 +132,7 @@ pub enum Output {
 
 /// When to use colors.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum Color {
+pub(crate) enum Color {
     /// Use colors only if the output is a terminal.
     Auto,
     /// Always use colors.
@@ -143,7 +143,7 @@ pub enum Color {
 
 /// The top-level commands.
 #[derive(Debug, Subcommand)]
-pub enum Command {
+pub(crate) enum Command {
     /// List, describe, create, alter and delete topics, and delete their records
     #[command(visible_alias = "topic", after_help = topics::EXAMPLES)]
     Topics(topics::Args),
@@ -220,7 +220,7 @@ pub enum Command {
 }
 
 /// Parses `NAME=VALUE`.
-pub fn pair(text: &str) -> Result<(String, String), String> {
+pub(crate) fn pair(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
         Some((name, value)) if !name.trim().is_empty() => Ok((name.trim().to_owned(), value.to_owned())),
         _ => Err("expected NAME=VALUE".to_owned()),
@@ -229,7 +229,7 @@ pub fn pair(text: &str) -> Result<(String, String), String> {
 
 /// A config from the command line.
 #[derive(Clone, Debug)]
-pub struct ConfigArg {
+pub(crate) struct ConfigArg {
     name: String,
     value: String,
     warning: Option<String>,
@@ -237,14 +237,14 @@ pub struct ConfigArg {
 
 impl ConfigArg {
     /// Warns if the unit was ambiguous, and returns the name and the value.
-    pub fn accept(self) -> (String, String) {
+    pub(crate) fn accept(self) -> (String, String) {
         crate::input::print_warnings(self.warning.as_slice());
         (self.name, self.value)
     }
 }
 
 /// Parses a `NAME=VALUE` config, and converts a value with a unit (`7d`, `1GiB`) to a plain number.
-pub fn setting(text: &str) -> Result<ConfigArg, String> {
+pub(crate) fn setting(text: &str) -> Result<ConfigArg, String> {
     let (name, value) = pair(text)?;
     let warning = units::ambiguous_unit_warning(&name, &value);
     Ok(ConfigArg { value: units::plain_value(&name, &value)?, name, warning })
@@ -252,7 +252,7 @@ pub fn setting(text: &str) -> Result<ConfigArg, String> {
 
 /// The threshold after which a group counts as stalled.
 #[derive(Clone, Copy, Debug, clap::Args)]
-pub struct StallThreshold {
+pub(crate) struct StallThreshold {
     /// Report a group as stalled once its next record has waited this long [default: 1m]
     #[arg(long, value_name = "DURATION", value_parser = |text: &str| units::parse_duration(text).ok_or("expected a duration such as 30s or 10m"))]
     stalled_after: Option<i64>,
@@ -260,14 +260,14 @@ pub struct StallThreshold {
 
 impl StallThreshold {
     /// Returns a `GroupWatch` with this threshold.
-    pub fn group_watch(self) -> GroupWatch {
+    pub(crate) fn group_watch(self) -> GroupWatch {
         self.stalled_after.map(GroupWatch::new).unwrap_or_default()
     }
 }
 
 /// The flag that skips the confirmation prompt of a destructive command.
 #[derive(Clone, Copy, Debug, clap::Args)]
-pub struct ConfirmArgs {
+pub(crate) struct ConfirmArgs {
     /// Do not prompt for confirmation
     #[arg(short, long)]
     pub yes: bool,

@@ -23,7 +23,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 const MAX_METRICS_BYTES: usize = 64 << 20;
 
 /// A compressed tar archive that appears at its path only when it is complete.
-pub struct Bundle {
+pub(crate) struct Bundle {
     archive: tar::Builder<GzEncoder<NamedTempFile>>,
     path: PathBuf,
     files: usize,
@@ -31,7 +31,7 @@ pub struct Bundle {
 }
 
 impl Bundle {
-    pub fn create(path: &Path) -> io::Result<Bundle> {
+    pub(crate) fn create(path: &Path) -> io::Result<Bundle> {
         if path.exists() {
             return Err(io::Error::other("the file already exists"));
         }
@@ -44,12 +44,12 @@ impl Bundle {
         })
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.files == 0
     }
 
     /// Adds a file, or reports why its content is unavailable. Fails only if the archive cannot be written.
-    pub async fn add(
+    pub(crate) async fn add(
         &mut self,
         name: &str,
         content: impl Future<Output = Result<Vec<u8>, CommandError>>,
@@ -65,7 +65,7 @@ impl Bundle {
     }
 
     /// Adds `NAME.json`, without the values that could be secrets.
-    pub async fn add_json<T: Serialize, E: Into<CommandError>>(
+    pub(crate) async fn add_json<T: Serialize, E: Into<CommandError>>(
         &mut self,
         name: &str,
         content: impl Future<Output = Result<T, E>>,
@@ -80,14 +80,14 @@ impl Bundle {
     }
 
     /// Prints why a part is missing, and adds that to `errors.txt`.
-    pub fn report(&mut self, part: &str, error: CommandError) {
+    pub(crate) fn report(&mut self, part: &str, error: CommandError) {
         if let CommandError::Failed { error, .. } = error.context(part) {
             eprintln!("warning: {}", escape::line(&error));
             self.errors += &format!("{error}\n");
         }
     }
 
-    pub fn finish(mut self) -> io::Result<()> {
+    pub(crate) fn finish(mut self) -> io::Result<()> {
         let errors = std::mem::take(&mut self.errors);
         self.append("errors.txt", errors.as_bytes())?;
         self.archive.into_inner()?.finish()?.persist_noclobber(self.path)?;
@@ -105,7 +105,7 @@ impl Bundle {
 }
 
 /// Requests `/metrics` over an open connection.
-pub async fn fetch_metrics(stream: impl Stream + 'static) -> Result<Vec<u8>, CommandError> {
+pub(crate) async fn fetch_metrics(stream: impl Stream + 'static) -> Result<Vec<u8>, CommandError> {
     let request = Request::get("/metrics")
         .header(HOST, "localhost")
         .body(Default::default())

@@ -1,27 +1,27 @@
 //! One module per command, each with its arguments and its output.
 
-pub mod acls;
-pub mod backup;
-pub mod brokers;
-pub mod clients;
-pub mod configs;
-pub mod consume;
-pub mod convert;
-pub mod groups;
-pub mod health;
-pub mod log_dirs;
-pub mod log_levels;
-pub mod mirror;
-pub mod produce;
-pub mod profiles;
-pub mod quotas;
-pub mod reassignments;
-pub mod schemas;
-pub mod support_bundle;
-pub mod topics;
-pub mod traffic;
-pub mod transactions;
-pub mod users;
+pub(crate) mod acls;
+pub(crate) mod backup;
+pub(crate) mod brokers;
+pub(crate) mod clients;
+pub(crate) mod configs;
+pub(crate) mod consume;
+pub(crate) mod convert;
+pub(crate) mod groups;
+pub(crate) mod health;
+pub(crate) mod log_dirs;
+pub(crate) mod log_levels;
+pub(crate) mod mirror;
+pub(crate) mod produce;
+pub(crate) mod profiles;
+pub(crate) mod quotas;
+pub(crate) mod reassignments;
+pub(crate) mod schemas;
+pub(crate) mod support_bundle;
+pub(crate) mod topics;
+pub(crate) mod traffic;
+pub(crate) mod transactions;
+pub(crate) mod users;
 
 use std::io::Write as _;
 
@@ -34,7 +34,7 @@ use crate::{
 };
 
 /// Runs the selected command.
-pub async fn run(mut args: Args, out: &mut Out) -> CommandResult {
+pub(crate) async fn run(mut args: Args, out: &mut Out) -> CommandResult {
     if let Command::Completions { shell, typed } = args.command {
         return match typed.is_empty() {
             true => Ok(out.write_all(script(shell).as_bytes())?),

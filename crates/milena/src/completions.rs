@@ -19,7 +19,7 @@ const COMPLETION_TIMEOUT: Duration = Duration::from_secs(5);
 const CURSOR_WORD: &str = "topic/\u{1}";
 
 /// Returns the completion script for `shell`.
-pub fn script(shell: Shell) -> String {
+pub(crate) fn script(shell: Shell) -> String {
     let mut script = Vec::new();
     generate(shell, &mut Args::command(), "milena", &mut script);
     let script = String::from_utf8_lossy(&script);
@@ -42,7 +42,7 @@ fn zsh_with_names(script: &str) -> String {
 
 /// Prints the topic or group names that can complete the command line `typed`. The names come from the
 /// cluster that the flags in `typed` select.
-pub async fn write_names(shell: Shell, typed: Vec<OsString>, out: &mut Out) -> CommandResult {
+pub(crate) async fn write_names(shell: Shell, typed: Vec<OsString>, out: &mut Out) -> CommandResult {
     let mut words = normalize_order(typed);
     words.push(CURSOR_WORD.into());
     let Ok(matches) = Args::command().ignore_errors(true).try_get_matches_from(words) else { return Ok(()) };

@@ -15,17 +15,17 @@ use crate::{CommandError, args::Connect, kubernetes, output::escape};
 const LOCAL_BROKER: &str = "localhost:9092";
 
 /// The hint shown when no broker is found.
-pub const NO_BROKER_ADVICE: &str =
+pub(crate) const NO_BROKER_ADVICE: &str =
     "Pass a broker with --bootstrap-server HOST:PORT, or run milena-broker to start one on localhost:9092.";
 
 /// Connects to the cluster that the flags, the environment or the defaults select.
-pub async fn connect(args: &Connect) -> Result<Cluster, CommandError> {
+pub(crate) async fn connect(args: &Connect) -> Result<Cluster, CommandError> {
     connect_with(args, read_properties(args)?).await
 }
 
 /// Returns a client for the schema registry that `schema.registry.url` names, if it is set. This works even
 /// if the properties for connecting to Kafka are invalid.
-pub fn configured_registry(properties: &Properties) -> Result<Option<Registry>, CommandError> {
+pub(crate) fn configured_registry(properties: &Properties) -> Result<Option<Registry>, CommandError> {
     let config = Config::from_properties(properties);
     let config =
         config.unwrap_or_else(|_| Config { properties: Arc::new(properties.clone()), ..Config::new("") });
@@ -33,7 +33,7 @@ pub fn configured_registry(properties: &Properties) -> Result<Option<Registry>, 
 }
 
 /// Merges the client properties from the config file, the environment and the command line.
-pub fn read_properties(args: &Connect) -> Result<Properties, CommandError> {
+pub(crate) fn read_properties(args: &Connect) -> Result<Properties, CommandError> {
     // A profile replaces the environment variables.
     let said = |name| env::var_os(name).filter(|value| !value.is_empty() && args.profile.is_none());
     let file = args.command_config.clone().or_else(|| said("MILENA_COMMAND_CONFIG").map(PathBuf::from));
@@ -71,7 +71,7 @@ pub fn read_properties(args: &Connect) -> Result<Properties, CommandError> {
 }
 
 /// Connects with the given client properties.
-pub async fn connect_with(args: &Connect, properties: Properties) -> Result<Cluster, CommandError> {
+pub(crate) async fn connect_with(args: &Connect, properties: Properties) -> Result<Cluster, CommandError> {
     let by_name = args.selects_kafka_cluster();
     if !by_name && properties.get("bootstrap.servers").is_some() {
         return Ok(Cluster::connect(Config::from_properties(&properties)?).await?);
@@ -103,7 +103,7 @@ pub async fn connect_with(args: &Connect, properties: Properties) -> Result<Clus
 }
 
 /// Returns whether `cluster` was selected by Kubernetes flags, or is reached through port-forwards.
-pub fn uses_kubernetes(args: &Connect, cluster: &Cluster) -> bool {
+pub(crate) fn uses_kubernetes(args: &Connect, cluster: &Cluster) -> bool {
     args.selects_kafka_cluster()
         || cluster.config().bootstrap.iter().any(|endpoint| endpoint.broker.is_some())
 }

@@ -1,9 +1,10 @@
 //! User input: confirmation prompts, record filters, name patterns and records to produce.
 
-pub mod filter;
-pub mod glob;
-pub mod json_line;
-pub mod lines;
+pub(crate) mod filter;
+pub(crate) mod glob;
+pub(crate) mod json_line;
+pub(crate) mod lines;
 mod prompt;
 
-pub use prompt::{confirm, confirm_config_change, print_warnings};
+pub(crate) use prompt::confirm;
+pub(crate) use prompt::{confirm_config_change, print_warnings};

@@ -2,10 +2,10 @@
 
 mod forward;
 mod listener;
-pub mod operator;
+pub(crate) mod operator;
 mod pods;
-pub mod secrets;
-pub mod support;
+pub(crate) mod secrets;
+pub(crate) mod support;
 
 use std::{env, io, sync::Arc, time::Duration};
 
@@ -81,12 +81,12 @@ fn one() -> i32 {
 }
 
 /// Returns true if a kubeconfig or an in-cluster config is available.
-pub fn is_configured() -> bool {
+pub(crate) fn is_configured() -> bool {
     Access::find().is_ok()
 }
 
 /// Returns a client for the API server that the flags or kubectl's current context select.
-pub fn api_server(args: &Connect) -> Result<Client, CommandError> {
+pub(crate) fn api_server(args: &Connect) -> Result<Client, CommandError> {
     milena_kubeclient::remote_client(&access(args)?, USER_AGENT).map_err(CommandError::new)
 }
 
@@ -98,7 +98,10 @@ fn access(args: &Connect) -> Result<Access, CommandError> {
 
 /// Finds the named KafkaCluster, or the only one. Returns its client config and a description for the user.
 /// Properties that the user did not set are derived from the cluster's listeners.
-pub async fn find(mut properties: Properties, args: &Connect) -> Result<(Config, String), CommandError> {
+pub(crate) async fn find(
+    mut properties: Properties,
+    args: &Connect,
+) -> Result<(Config, String), CommandError> {
     let access = access(args)?;
     let (client, cluster) = select(&access, args).await?;
     let Metadata { name, namespace } = &cluster.metadata;
@@ -190,7 +193,7 @@ fn is_outage(error: &kube::Error) -> bool {
 }
 
 /// Returns a line for each broker pod that is missing or unready. The list is empty if pods cannot be read.
-pub async fn pod_problems(args: &Connect) -> Vec<String> {
+pub(crate) async fn pod_problems(args: &Connect) -> Vec<String> {
     let Ok(access) = access(args) else { return Vec::new() };
     let Ok((client, KafkaCluster { metadata, spec, .. })) = select(&access, args).await else {
         return Vec::new();

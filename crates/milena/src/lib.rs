@@ -54,17 +54,17 @@ pub(crate) type CommandResult = Result<(), CommandError>;
 
 impl CommandError {
     /// Creates a failure without a hint.
-    pub fn new(error: impl fmt::Display) -> CommandError {
+    pub(crate) fn new(error: impl fmt::Display) -> CommandError {
         CommandError::Failed { error: error.to_string(), advice: None }
     }
 
     /// Prefixes the error with an input line number.
-    pub fn at_line(self, number: u64) -> CommandError {
+    pub(crate) fn at_line(self, number: u64) -> CommandError {
         self.context(format_args!("line {number}"))
     }
 
     /// Prefixes the error with the object that it concerns.
-    pub fn context(self, what: impl fmt::Display) -> CommandError {
+    pub(crate) fn context(self, what: impl fmt::Display) -> CommandError {
         match self {
             CommandError::Failed { error, advice } => {
                 CommandError::Failed { error: format!("{what}: {error}"), advice }
@@ -74,7 +74,7 @@ impl CommandError {
     }
 
     /// Replaces the hint.
-    pub fn with_advice(self, advice: &str) -> CommandError {
+    pub(crate) fn with_advice(self, advice: &str) -> CommandError {
         match self {
             CommandError::Failed { error, .. } => CommandError::new_with_advice(error, advice),
             other => other,
@@ -82,7 +82,7 @@ impl CommandError {
     }
 
     /// Creates a failure with a hint.
-    pub fn new_with_advice(error: impl fmt::Display, advice: impl fmt::Display) -> CommandError {
+    pub(crate) fn new_with_advice(error: impl fmt::Display, advice: impl fmt::Display) -> CommandError {
         CommandError::Failed { error: error.to_string(), advice: Some(advice.to_string()) }
     }
 }

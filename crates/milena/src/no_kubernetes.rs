@@ -4,19 +4,19 @@ use milena_admin::{Config, Properties};
 
 use crate::{CommandError, args::Connect};
 
-pub fn is_configured() -> bool {
+pub(crate) fn is_configured() -> bool {
     false
 }
 
-pub fn api_server(_: &Connect) -> Result<(), CommandError> {
+pub(crate) fn api_server(_: &Connect) -> Result<(), CommandError> {
     Err(unsupported_error())
 }
 
-pub async fn find(_: Properties, _: &Connect) -> Result<(Config, String), CommandError> {
+pub(crate) async fn find(_: Properties, _: &Connect) -> Result<(Config, String), CommandError> {
     Err(unsupported_error())
 }
 
-pub async fn pod_problems(_: &Connect) -> Vec<String> {
+pub(crate) async fn pod_problems(_: &Connect) -> Vec<String> {
     Vec::new()
 }
 
@@ -27,10 +27,10 @@ fn unsupported_error() -> CommandError {
     )
 }
 
-pub mod operator {
+pub(crate) mod operator {
     use std::collections::BTreeMap;
 
-    pub async fn change_levels(
+    pub(crate) async fn change_levels(
         _api_server: &(),
         _namespace: Option<&str>,
         _changes: BTreeMap<String, Option<String>>,
@@ -39,14 +39,14 @@ pub mod operator {
     }
 }
 
-pub mod secrets {
-    pub async fn export(_: &crate::args::Connect) -> Result<serde_json::Value, crate::CommandError> {
+pub(crate) mod secrets {
+    pub(crate) async fn export(_: &crate::args::Connect) -> Result<serde_json::Value, crate::CommandError> {
         Err(super::unsupported_error())
     }
 }
 
-pub mod support {
-    pub async fn collect(
+pub(crate) mod support {
+    pub(crate) async fn collect(
         _: &crate::args::Connect,
         _: u32,
         _: &mut crate::bundle::Bundle,

@@ -1,11 +1,11 @@
 //! Output formats: tables for people, JSON and YAML for scripts.
 
-pub mod escape;
-pub mod markup;
+pub(crate) mod escape;
+pub(crate) mod markup;
 mod plural;
 mod progress;
 mod table;
-pub mod template;
+pub(crate) mod template;
 
 use std::{
     env,
@@ -17,10 +17,11 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use serde::Serialize;
 use tokio::time::sleep;
 
-pub use milena_admin::units::bytes;
-pub use plural::count;
-pub use progress::Progress;
-pub use table::{Cell, Style, Table};
+pub(crate) use milena_admin::units::bytes;
+pub(crate) use plural::count;
+pub(crate) use progress::Progress;
+pub(crate) use table::Style;
+pub(crate) use table::{Cell, Table};
 
 use crate::args::{Color, Output};
 
@@ -28,7 +29,7 @@ use crate::args::{Color, Output};
 const CLOSED_OUTPUT_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Buffered standard output, with the selected format.
-pub struct Out<W = BufWriter<Stdout>> {
+pub(crate) struct Out<W = BufWriter<Stdout>> {
     to: W,
     /// Whether standard output is a terminal.
     terminal: bool,
@@ -40,7 +41,7 @@ pub struct Out<W = BufWriter<Stdout>> {
 
 impl Out {
     /// Wraps standard output.
-    pub fn new(format: Output, color: Color, sort: Option<String>) -> Out {
+    pub(crate) fn new(format: Output, color: Color, sort: Option<String>) -> Out {
         let terminal = io::stdout().is_terminal();
         let wanted = || {
             // A non-empty NO_COLOR turns colors off by convention (https://no-color.org).
@@ -56,14 +57,14 @@ impl Out {
     }
 
     /// Waits until the program that reads standard output, such as `head`, closes the pipe.
-    pub async fn closed(&self) {
+    pub(crate) async fn closed(&self) {
         while !self.is_closed() {
             sleep(CLOSED_OUTPUT_CHECK_INTERVAL).await;
         }
     }
 
     /// Returns true if the reader of standard output has closed it.
-    pub fn is_closed(&self) -> bool {
+    pub(crate) fn is_closed(&self) -> bool {
         // macOS reports a hangup only if some event is requested.
         let mut poll_fds = [PollFd::new(self.to.get_ref(), PollFlags::OUT)];
         poll(&mut poll_fds, Some(&Timespec::default())).is_ok()
@@ -71,53 +72,53 @@ impl Out {
     }
 
     /// Returns an output with the same format that collects its bytes in memory.
-    pub fn in_memory(&self) -> Out<Vec<u8>> {
+    pub(crate) fn in_memory(&self) -> Out<Vec<u8>> {
         Out { to: Vec::new(), terminal: self.terminal, colors: self.colors, format: self.format, sort: None }
     }
 }
 
 impl Out<Vec<u8>> {
     /// Returns the collected bytes.
-    pub fn bytes(&self) -> &[u8] {
+    pub(crate) fn bytes(&self) -> &[u8] {
         &self.to
     }
 
     /// Discards the collected bytes.
-    pub fn clear(&mut self) {
+    pub(crate) fn clear(&mut self) {
         self.to.clear();
     }
 }
 
 impl<W: Write> Out<W> {
     /// Returns the output format.
-    pub fn format(&self) -> Output {
+    pub(crate) fn format(&self) -> Output {
         self.format
     }
 
     /// Returns true if standard output is a terminal.
-    pub fn is_terminal(&self) -> bool {
+    pub(crate) fn is_terminal(&self) -> bool {
         self.terminal
     }
 
     /// Returns true if colors are enabled.
-    pub fn has_colors(&self) -> bool {
+    pub(crate) fn has_colors(&self) -> bool {
         self.colors
     }
 
     /// Returns true if the format is `table` or `wide`.
-    pub fn writes_tables(&self) -> bool {
+    pub(crate) fn writes_tables(&self) -> bool {
         matches!(self.format, Output::Table | Output::Wide)
     }
 
     /// Returns true if tables need the extra columns of `-o wide`, either to show them or because `--sort`
     /// may name one.
-    pub fn needs_all_columns(&self) -> bool {
+    pub(crate) fn needs_all_columns(&self) -> bool {
         self.format == Output::Wide || self.sort.is_some()
     }
 
     /// Prints a list in the selected format. `name` renders an item for `-o name`, and `table` builds the
     /// normal or wide table.
-    pub fn show<T: Serialize>(
+    pub(crate) fn show<T: Serialize>(
         &mut self,
         things: &[T],
         name: impl Fn(&T) -> String,
@@ -145,13 +146,13 @@ impl<W: Write> Out<W> {
     }
 
     /// Writes a table.
-    pub fn table(&mut self, table: &Table) -> io::Result<()> {
+    pub(crate) fn table(&mut self, table: &Table) -> io::Result<()> {
         self.tables(std::slice::from_ref(table), usize::MAX)
     }
 
     /// Writes several tables, each with at most `most_rows` rows. `--sort` applies to the tables that have
     /// its column.
-    pub fn tables(&mut self, tables: &[Table], most_rows: usize) -> io::Result<()> {
+    pub(crate) fn tables(&mut self, tables: &[Table], most_rows: usize) -> io::Result<()> {
         let width = if self.terminal { terminal_size().map(|(columns, _)| columns) } else { None };
         let mut tables = tables.to_vec();
         if let Some(by) = &self.sort {
@@ -169,14 +170,14 @@ impl<W: Write> Out<W> {
     }
 
     /// Writes a table that accompanies the command's main table. `--sort` does not apply to it.
-    pub fn secondary_table(&mut self, mut table: Table, most_rows: usize) -> io::Result<()> {
+    pub(crate) fn secondary_table(&mut self, mut table: Table, most_rows: usize) -> io::Result<()> {
         let width = if self.terminal { terminal_size().map(|(columns, _)| columns) } else { None };
         table.truncate(most_rows);
         table.write(&mut self.to, width, self.colors)
     }
 
     /// Writes `value` as YAML if that format is selected, otherwise as JSON.
-    pub fn value<T: Serialize + ?Sized>(&mut self, value: &T) -> io::Result<()> {
+    pub(crate) fn value<T: Serialize + ?Sized>(&mut self, value: &T) -> io::Result<()> {
         let text = match self.format {
             Output::Yaml => serde_yaml::to_string(value).map_err(io::Error::other)?,
             _ => serde_json::to_string_pretty(value).map_err(io::Error::other)? + "\n",
@@ -185,7 +186,7 @@ impl<W: Write> Out<W> {
     }
 
     /// Writes `value` as one line of JSON.
-    pub fn json_line<T: Serialize>(&mut self, value: &T) -> io::Result<()> {
+    pub(crate) fn json_line<T: Serialize>(&mut self, value: &T) -> io::Result<()> {
         let text = serde_json::to_string(value).map_err(io::Error::other)? + "\n";
         self.write_serialized(&text)
     }
@@ -198,7 +199,7 @@ impl<W: Write> Out<W> {
     }
 
     /// Writes a human-readable line. Does nothing if the format is JSON or YAML.
-    pub fn message(&mut self, text: &str) -> io::Result<()> {
+    pub(crate) fn message(&mut self, text: &str) -> io::Result<()> {
         match self.format {
             Output::Json | Output::Yaml => Ok(()),
             _ => writeln!(self.to, "{}", escape::lines(text)),
@@ -206,12 +207,12 @@ impl<W: Write> Out<W> {
     }
 
     /// Clears the terminal, for `--watch`.
-    pub fn clear_screen(&mut self) -> io::Result<()> {
+    pub(crate) fn clear_screen(&mut self) -> io::Result<()> {
         if self.terminal { self.to.write_all(b"\x1b[H\x1b[2J") } else { Ok(()) }
     }
 
     /// Flushes the buffer.
-    pub fn flush(&mut self) -> io::Result<()> {
+    pub(crate) fn flush(&mut self) -> io::Result<()> {
         self.to.flush()
     }
 }
@@ -227,7 +228,7 @@ impl<W: Write> Write for Out<W> {
 }
 
 /// Returns the terminal's size as columns and rows.
-pub fn terminal_size() -> Option<(usize, usize)> {
+pub(crate) fn terminal_size() -> Option<(usize, usize)> {
     let size = rustix::termios::tcgetwinsize(io::stdout()).ok()?;
     (size.ws_col > 0).then_some((size.ws_col.into(), size.ws_row.into()))
 }

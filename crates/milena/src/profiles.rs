@@ -14,7 +14,7 @@ use crate::{CommandError, CommandResult, args::Connect};
 /// The content of `profiles.yaml`.
 #[derive(Default, Deserialize, Serialize)]
 #[serde(default, deny_unknown_fields)]
-pub struct Profiles {
+pub(crate) struct Profiles {
     pub current: Option<String>,
     pub profiles: BTreeMap<String, Profile>,
 }
@@ -22,7 +22,7 @@ pub struct Profiles {
 /// Saved values of the [`Connect`] flags.
 #[derive(Default, Deserialize, Serialize)]
 #[serde(default, deny_unknown_fields, rename_all = "camelCase")]
-pub struct Profile {
+pub(crate) struct Profile {
     pub bootstrap_server: Option<String>,
     pub cluster: Option<String>,
     pub namespace: Option<String>,
@@ -45,7 +45,7 @@ fn path() -> Option<PathBuf> {
 
 impl Profiles {
     /// Reads the file, if there is one.
-    pub fn load() -> Result<Profiles, CommandError> {
+    pub(crate) fn load() -> Result<Profiles, CommandError> {
         let Some(path) = path().filter(|path| path.exists()) else { return Ok(Profiles::default()) };
         let bytes = fs::read(&path).map_err(|error| CommandError::new(error).context(path.display()))?;
         let text = milena_text::yaml::decode(&bytes)
@@ -58,7 +58,7 @@ impl Profiles {
     }
 
     /// Replaces the file atomically. Only its owner can read it, because properties can contain passwords.
-    pub fn save(&self) -> CommandResult {
+    pub(crate) fn save(&self) -> CommandResult {
         let path = path().ok_or_else(|| CommandError::new("neither HOME nor XDG_CONFIG_HOME is set"))?;
         let write = || {
             let directory = path.with_file_name("");
@@ -73,7 +73,7 @@ impl Profiles {
 }
 
 /// Returns the error for a profile that does not exist.
-pub fn unknown_profile(name: &str) -> CommandError {
+pub(crate) fn unknown_profile(name: &str) -> CommandError {
     CommandError::new_with_advice(
         format!("there is no profile {name}"),
         "List the profiles with `milena profiles`.",
@@ -84,7 +84,7 @@ pub fn unknown_profile(name: &str) -> CommandError {
 ///
 /// If something else selects a cluster, only `--profile` applies. That cluster would otherwise receive the
 /// credentials of another.
-pub fn apply(flags: &mut Connect) -> CommandResult {
+pub(crate) fn apply(flags: &mut Connect) -> CommandResult {
     let names_brokers =
         |(name, _): &(String, String)| matches!(name.as_str(), "bootstrap.servers" | "metadata.broker.list");
     let has_target = flags.selects_kafka_cluster()

@@ -14,7 +14,7 @@ This page lists every command and option of `milena`. The options of `milena` it
 
 /// Returns one section for `command` and for each of its subcommands, in declaration order. Hidden commands,
 /// arguments and aliases are left out. The result does not depend on the terminal or the environment.
-pub fn markdown(command: &Command) -> String {
+pub(crate) fn markdown(command: &Command) -> String {
     let mut command = command.clone().disable_help_subcommand(true);
     // `build` gives each subcommand its full name, such as `milena topics create`, for its usage line.
     command.build();

@@ -41,7 +41,7 @@ pub struct Range {
 impl Range {
     /// Creates the inclusive range from `min` to `max`.
     #[must_use]
-    pub const fn new(min: i64, max: i64) -> Self {
+    pub(crate) const fn new(min: i64, max: i64) -> Self {
         Self { min, max, except: None }
     }
 
@@ -51,7 +51,7 @@ impl Range {
 
     /// Describes the range for messages and docs.
     #[must_use]
-    pub fn describe(&self) -> String {
+    pub(crate) fn describe(&self) -> String {
         let range = match (self.min, self.max) {
             (i64::MIN, i64::MAX) => "any integer".to_owned(),
             (min, i64::MAX) => format!("at least {min}"),
@@ -93,7 +93,7 @@ pub(super) fn list(text: &str) -> impl Iterator<Item = &str> {
 impl SettingType {
     /// Returns Kafka's name for the type.
     #[must_use]
-    pub fn type_name(&self) -> &'static str {
+    pub(crate) fn type_name(&self) -> &'static str {
         match self {
             Self::Bool => "BOOLEAN",
             Self::Short(_) => "SHORT",
@@ -123,7 +123,7 @@ impl SettingType {
 
     /// Describes the allowed values.
     #[must_use]
-    pub fn allowed(&self) -> String {
+    pub(crate) fn allowed(&self) -> String {
         match self {
             Self::Bool => "true or false".to_owned(),
             Self::Short(range) | Self::Int(range) | Self::Long(range) => range.describe(),

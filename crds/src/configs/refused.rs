@@ -28,7 +28,7 @@ const fn refused(name: &'static str, why: &'static str) -> Refusal {
 }
 
 /// The Kafka configs that are rejected with a specific reason.
-pub const REFUSED: &[Refusal] = &[
+pub(crate) const REFUSED: &[Refusal] = &[
     refused("add.partitions.to.txn.", AUTOMATIC),
     refused("advertised.listeners", ADDRESSES),
     refused("alter.config.policy.class.name", PLUGIN),

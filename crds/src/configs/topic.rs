@@ -6,7 +6,7 @@ use super::row::{
 use super::{Setting, SettingType, Synonym};
 
 /// The schema subject naming strategy in which the subject is TOPIC-key or TOPIC-value.
-pub const TOPIC_NAME_STRATEGY: &str = "io.confluent.kafka.serializers.subject.TopicNameStrategy";
+pub(crate) const TOPIC_NAME_STRATEGY: &str = "io.confluent.kafka.serializers.subject.TopicNameStrategy";
 /// The schema subject naming strategy in which the subject is the full name of the record's type.
 pub const RECORD_NAME_STRATEGY: &str = "io.confluent.kafka.serializers.subject.RecordNameStrategy";
 /// The schema subject naming strategy in which the subject is the topic, a hyphen, and the full name of the

@@ -95,7 +95,7 @@ pub struct TopicsReport {
 
 impl TopicsReport {
     /// Merges in the report of another mirroring task of the same broker.
-    pub fn merge(&mut self, other: &TopicsReport) {
+    pub(crate) fn merge(&mut self, other: &TopicsReport) {
         self.candidates.extend(&other.candidates);
         self.claim_round = self.claim_round.max(other.claim_round);
         self.outcomes.extend(&other.outcomes);

@@ -1,7 +1,7 @@
 //! Names of topics in Kafka, and the names of their KafkaTopics.
 
 /// Maximum length of a topic name, in bytes.
-pub const MAX_TOPIC_NAME: usize = 249;
+pub(crate) const MAX_TOPIC_NAME: usize = 249;
 /// Maximum length of a Kubernetes object name (DNS subdomain).
 const MAX_OBJECT_NAME: usize = 253;
 /// Length of the hash suffix: `--` and 8 hex digits.

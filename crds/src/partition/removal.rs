@@ -13,7 +13,7 @@ impl PartitionState {
     /// alive, at least `min_insync_replicas` members remain, and the ELR is empty. Otherwise only the leader
     /// may remove them. They then move to the ELR if fewer than `min_insync_replicas` members remain.
     #[must_use]
-    pub fn can_remove_dead(&self, dead: impl Fn(i32) -> bool, min_insync_replicas: usize) -> bool {
+    pub(crate) fn can_remove_dead(&self, dead: impl Fn(i32) -> bool, min_insync_replicas: usize) -> bool {
         let stay = self.isr.iter().filter(|member| !dead(member.broker)).count();
         let leader_stays = self.leader.is_some_and(|leader| !dead(leader));
         leader_stays && self.elr.is_empty() && stay < self.isr.len() && stay >= min_insync_replicas

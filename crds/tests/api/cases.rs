@@ -1,7 +1,7 @@
 //! Test objects, applied in order. A repeated name is an update.
 
 /// An object to apply to the API server, and whether it must be rejected.
-pub struct Case {
+pub(crate) struct Case {
     pub kind: &'static str,
     pub name: &'static str,
     /// The object's spec, in YAML.
@@ -39,7 +39,7 @@ const LONG: &str = concat!(
     "xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx"
 );
 
-pub const CASES: &[Case] = &[
+pub(crate) const CASES: &[Case] = &[
     topic("minimal", "{cluster: other}"),
     topic("a", "{cluster: demo, partitions: 3, config: {retention.ms: 604800000, min.insync.replicas: 2}}"),
     topic("a", "{cluster: demo, partitions: 3, config: {preallocate: true, min.cleanable.dirty.ratio: 0.5}}"),

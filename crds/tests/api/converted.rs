@@ -8,7 +8,7 @@ use kube::{Api, Client};
 use milena_crds::{GROUP, VERSION};
 
 /// Checks that the API server accepts every object without dropping a field.
-pub async fn check_all(client: &Client) {
+pub(crate) async fn check_all(client: &Client) {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../crates/milena-convert/tests/convert/files");
     let files = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
     let printed = files.filter(|path| path.extension().is_some_and(|ending| ending == "out"));

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use crate::apply;
 
-pub async fn check_all(client: &Client) {
+pub(crate) async fn check_all(client: &Client) {
     let checked = [
         check::<KafkaCluster>(client, "{storage: {size: 1Gi}}").await,
         check::<KafkaConnect>(client, "{cluster: demo, image: connect}").await,

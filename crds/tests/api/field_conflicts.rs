@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 const BROKER: &str = "milena-broker";
 
-pub async fn check_all(client: &Client) {
+pub(crate) async fn check_all(client: &Client) {
     let api: Api<KafkaTopic> = Api::default_namespaced(client.clone());
     let config = |name: &str, value: &str| json!({ "config": { name: value } });
     let retention = |value: &str| config("retention.ms", value);

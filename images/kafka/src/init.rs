@@ -16,7 +16,7 @@ use crate::{
 
 /// Runs a script as a child, forwards stop signals and reaps all children until the script exits. Returns
 /// the script's exit code.
-pub async fn supervise(script: &str, words: &[String]) -> CliResult<ExitCode> {
+pub(crate) async fn supervise(script: &str, words: &[String]) -> CliResult<ExitCode> {
     let mut stops = StopSignals::install()?;
     let mut exits =
         signal(SignalKind::child()).map_err(|error| format!("cannot install signal handlers: {error}"))?;

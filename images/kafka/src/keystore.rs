@@ -38,7 +38,7 @@ impl Block {
 }
 
 /// Converts a store to PEM, with the private key's certificate before the other certificates.
-pub fn to_pem(store: &Store) -> Result<String, String> {
+pub(crate) fn to_pem(store: &Store) -> Result<String, String> {
     let blocks = match store.bytes.as_slice() {
         bytes if bytes.starts_with(&JKS_MAGIC) => read_jks(bytes, &store.key_password).map_err(str::to_owned),
         [DER_SEQUENCE, ..] => openssl(&["pkcs12", "-legacy", "-nodes"], &store.bytes, &store.password)

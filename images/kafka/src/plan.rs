@@ -1,15 +1,15 @@
 //! Derives a container's startup plan from its Kafka configuration. Does no I/O: files are read through
 //! functions that the caller provides.
 
-pub mod clients;
-pub mod guests;
-pub mod jaas;
-pub mod listeners;
-pub mod quorum;
-pub mod sasl;
+pub(crate) mod clients;
+pub(crate) mod guests;
+pub(crate) mod jaas;
+pub(crate) mod listeners;
+pub(crate) mod quorum;
+pub(crate) mod sasl;
 #[cfg(test)]
 mod tests;
-pub mod tls;
+pub(crate) mod tls;
 
 use std::{collections::BTreeMap, net::IpAddr, path::Path};
 
@@ -35,14 +35,14 @@ const IMAGE_VOLUME_PARENT: &str = "/var/lib/kafka";
 
 /// Name of the file that marks the data directory of a *guest*: a container whose broker runs inside another
 /// container, the host. The file holds the ID of the host's data directory.
-pub const GUEST_MARKER: &str = "milena-guest";
+pub(crate) const GUEST_MARKER: &str = "milena-guest";
 
 /// Suffixes of config keys that name a Java class for authenticating clients or building principals.
 const AUTHENTICATION_CLASS_KEYS: [&str; 2] =
     ["sasl.server.callback.handler.class", "principal.builder.class"];
 
 /// Access to the container's file system.
-pub struct FileSystem<'a> {
+pub(crate) struct FileSystem<'a> {
     /// Reads a file.
     pub read: &'a dyn Fn(&str) -> Result<Vec<u8>, String>,
     /// Returns whether a file exists, even if it is unreadable.
@@ -71,7 +71,7 @@ impl FileSystem<'_> {
 
 /// What a container's volume shows about earlier starts of the container.
 #[derive(Debug, PartialEq)]
-pub enum VolumeHistory {
+pub(crate) enum VolumeHistory {
     /// The volume has neither broker data nor the marker file of a guest container.
     None,
     /// This directory holds broker data.
@@ -82,7 +82,7 @@ pub enum VolumeHistory {
 }
 
 /// A container's startup plan: everything that is derived from its Kafka configuration.
-pub struct Plan {
+pub(crate) struct Plan {
     /// The broker ID.
     pub id: i32,
     /// Whether the broker ID is configured explicitly. With ZooKeeper, Kafka generates an omitted ID.
@@ -122,7 +122,7 @@ pub struct Plan {
 
 impl Plan {
     /// Builds the startup plan. An error describes the unsupported configuration and an alternative.
-    pub fn new(mut settings: Settings, file_system: &FileSystem<'_>) -> Result<Plan, String> {
+    pub(crate) fn new(mut settings: Settings, file_system: &FileSystem<'_>) -> Result<Plan, String> {
         let (mut notes, mut config) = (Vec::new(), BTreeMap::new());
         let original = settings.clone();
         let given_id = node_id(&mut settings)?;
@@ -181,13 +181,13 @@ impl Plan {
     }
 
     /// Returns the host name or address at which other containers reach this container.
-    pub fn own_host(&self, own_ip: Option<IpAddr>) -> String {
+    pub(crate) fn own_host(&self, own_ip: Option<IpAddr>) -> String {
         let known = self.quorum.own_name.clone().or(own_ip.map(|ip| ip.to_string()));
         known.unwrap_or_else(|| "localhost".to_owned())
     }
 
     /// Returns the listeners, using this container's host for those that advertise no host.
-    pub fn advertised_listeners(&self, own_ip: Option<IpAddr>) -> Vec<Listener> {
+    pub(crate) fn advertised_listeners(&self, own_ip: Option<IpAddr>) -> Vec<Listener> {
         let own = self.own_host(own_ip);
         let named = |one: &Listener| Listener { advertised: one.advertised.or_host(&own), ..one.clone() };
         self.listeners.iter().map(named).collect()
@@ -195,7 +195,7 @@ impl Plan {
 
     /// Returns whether the broker should serve the ZooKeeper protocol. ZooKeeper clients cannot authenticate,
     /// so this requires a cluster without access control.
-    pub fn serves_zookeeper(&self) -> bool {
+    pub(crate) fn serves_zookeeper(&self) -> bool {
         self.has_zookeeper
             && self.disabled_listeners.is_empty()
             && !self.config.contains_key("super.users")

@@ -11,7 +11,7 @@ const STATE_FILE: &str = "scram-users";
 
 /// A user's password for one mechanism.
 #[derive(Clone)]
-pub struct InitialCredential {
+pub(crate) struct InitialCredential {
     /// The mechanism.
     pub mechanism: ScramMechanism,
     /// The user name.
@@ -22,7 +22,7 @@ pub struct InitialCredential {
 
 impl InitialCredential {
     /// Creates a credential. Returns `None` if the name or the password does not fit the line format.
-    pub fn new(mechanism: ScramMechanism, user: &str, password: &str) -> Option<InitialCredential> {
+    pub(crate) fn new(mechanism: ScramMechanism, user: &str, password: &str) -> Option<InitialCredential> {
         let fits = !user.is_empty()
             && !user.contains(['=', '\n'])
             && !password.is_empty()
@@ -48,12 +48,12 @@ impl fmt::Display for InitialCredential {
 }
 
 /// Returns the saved credentials.
-pub fn load() -> Vec<InitialCredential> {
+pub(crate) fn load() -> Vec<InitialCredential> {
     state::read(STATE_FILE).unwrap_or_default().lines().filter_map(InitialCredential::parse).collect()
 }
 
 /// Saves credentials. Each replaces an earlier credential of the same user and mechanism.
-pub fn save(added: Vec<InitialCredential>) -> Result<(), String> {
+pub(crate) fn save(added: Vec<InitialCredential>) -> Result<(), String> {
     let mut all = load();
     for new in added {
         all.retain(|old| !old.is_for(new.mechanism, &new.user));
@@ -66,7 +66,7 @@ pub fn save(added: Vec<InitialCredential>) -> Result<(), String> {
 /// again at every start, which would undo a later password change. So each user that has a saved credential
 /// is removed from `configured`. The user's configured password is saved only for the SCRAM mechanisms that
 /// have no credential yet.
-pub fn merge_configured(
+pub(crate) fn merge_configured(
     saved: &mut Vec<InitialCredential>,
     configured: &mut BTreeMap<String, String>,
     notes: &mut Vec<String>,

@@ -1,15 +1,15 @@
 //! Runs the broker in a container: reads the Kafka configuration, starts `milena-broker`, and prints the
 //! startup lines that Kafka would print.
 
-pub mod control;
+pub(crate) mod control;
 mod election;
 mod guest;
 mod host;
-pub mod launch;
+pub(crate) mod launch;
 mod peers;
-pub mod sockets;
-pub mod znodes;
-pub mod zookeeper;
+pub(crate) mod sockets;
+pub(crate) mod znodes;
+pub(crate) mod zookeeper;
 
 use std::{collections::BTreeMap, env, fs, future::pending, net::IpAddr, path::Path};
 
@@ -49,7 +49,7 @@ const BUNDLED_CONFIG: (&str, &str) =
 
 /// Runs the image's default command. Environment variables override files, and `NAME=VALUE` arguments
 /// override both.
-pub async fn run_image(words: &[String]) -> CliResult {
+pub(crate) async fn run_image(words: &[String]) -> CliResult {
     let mut variables = variables();
     variables.extend(
         words.iter().filter_map(|word| word.split_once('=')).map(|(name, value)| (name.into(), value.into())),
@@ -72,7 +72,7 @@ pub async fn run_image(words: &[String]) -> CliResult {
 /// Normally the configs in FILE override the container's environment variables, because Kafka would read only
 /// FILE. The exception is a FILE that the Kafka images generate from those variables: in that case the
 /// variables override the file.
-pub async fn start_with_file(words: &[String]) -> CliResult {
+pub(crate) async fn start_with_file(words: &[String]) -> CliResult {
     let usage = "USAGE: kafka-server-start.sh server.properties [--override property=value]*";
     let (file, overrides) = words.split_first().ok_or(usage)?;
     if file == "-daemon" {
@@ -104,7 +104,7 @@ pub async fn start_with_file(words: &[String]) -> CliResult {
 }
 
 /// Returns the container's environment variables.
-pub fn variables() -> BTreeMap<String, String> {
+pub(crate) fn variables() -> BTreeMap<String, String> {
     env::vars_os().filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok())).collect()
 }
 
@@ -128,7 +128,7 @@ fn add_file(settings: &mut Settings, file: &str) -> CliResult {
 }
 
 /// An event for the container's main process.
-pub enum Event {
+pub(crate) enum Event {
     /// The broker process is ready.
     Ready,
     /// The broker process has exited.
@@ -156,17 +156,17 @@ pub enum Event {
 }
 
 /// Handlers for SIGTERM and SIGINT. As PID 1, a process receives only the signals that it handles.
-pub struct StopSignals([Signal; 2]);
+pub(crate) struct StopSignals([Signal; 2]);
 
 impl StopSignals {
     /// Installs the handlers.
-    pub fn install() -> CliResult<StopSignals> {
+    pub(crate) fn install() -> CliResult<StopSignals> {
         let of = |kind| signal(kind).map_err(|error| format!("cannot install signal handlers: {error}"));
         Ok(StopSignals([of(SignalKind::terminate())?, of(SignalKind::interrupt())?]))
     }
 
     /// Waits for the next signal.
-    pub async fn wait(&mut self) {
+    pub(crate) async fn wait(&mut self) {
         let [terminate, interrupt] = &mut self.0;
         tokio::select! {
             _ = terminate.recv() => {}

@@ -20,7 +20,7 @@ struct Entry {
 /// A container's Kafka config values by key. Each module in `plan` removes the keys that it handles. The rest
 /// are passed to the broker or ignored.
 #[derive(Clone, Default)]
-pub struct Settings {
+pub(crate) struct Settings {
     all: BTreeMap<String, Entry>,
     /// Whether any variable starts with `KAFKA_CFG_`, which selects the defaults of Bitnami's image.
     pub for_bitnami: bool,
@@ -36,7 +36,7 @@ fn normalize_key(name: &str) -> String {
 
 impl Settings {
     /// Sets a value, replacing any earlier value.
-    pub fn set(&mut self, name: &str, value: &str) {
+    pub(crate) fn set(&mut self, name: &str, value: &str) {
         self.put(name, value, name);
     }
 
@@ -49,7 +49,7 @@ impl Settings {
 
     /// Applies environment variables over the current values. `KAFKA_CFG_X` overrides `KAFKA_X`, and empty
     /// variables are ignored.
-    pub fn add_variables(&mut self, variables: &BTreeMap<String, String>) {
+    pub(crate) fn add_variables(&mut self, variables: &BTreeMap<String, String>) {
         let said = || variables.iter().filter(|(_, value)| !value.trim().is_empty());
         for (variable, value) in said().filter(|(variable, _)| !variable.starts_with("KAFKA_CFG_")) {
             let other = OTHER_VARIABLES.iter().find(|(known, _)| known == variable).map(|(_, name)| *name);
@@ -67,7 +67,7 @@ impl Settings {
 
     /// Returns the environment variables that have no effect, because their config key now has a different
     /// value.
-    pub fn overridden(&self, variables: &BTreeMap<String, String>) -> Vec<String> {
+    pub(crate) fn overridden(&self, variables: &BTreeMap<String, String>) -> Vec<String> {
         let mut alone = Settings::default();
         alone.add_variables(variables);
         let differing = alone.into_rest().filter(|(name, _, value)| self.get(name) != Some(value));
@@ -75,33 +75,33 @@ impl Settings {
     }
 
     /// Returns a value unless it is empty.
-    pub fn get(&self, name: &str) -> Option<&str> {
+    pub(crate) fn get(&self, name: &str) -> Option<&str> {
         self.all.get(&normalize_key(name)).map(|given| given.value.as_str()).filter(|value| !value.is_empty())
     }
 
     /// Removes a key, and returns its value unless it is empty.
-    pub fn take(&mut self, name: &str) -> Option<String> {
+    pub(crate) fn take(&mut self, name: &str) -> Option<String> {
         self.all.remove(&normalize_key(name)).map(|given| given.value).filter(|value| !value.is_empty())
     }
 
     /// Removes all these synonymous keys and returns the first value found.
-    pub fn take_first(&mut self, names: &[&str]) -> Option<String> {
+    pub(crate) fn take_first(&mut self, names: &[&str]) -> Option<String> {
         names.iter().fold(None, |found, name| found.or(self.take(name)))
     }
 
     /// Removes all keys with this suffix and returns their values.
-    pub fn take_ending(&mut self, end: &str) -> Vec<String> {
+    pub(crate) fn take_ending(&mut self, end: &str) -> Vec<String> {
         let names: Vec<String> = self.all.keys().filter(|name| name.ends_with(end)).cloned().collect();
         names.iter().filter_map(|name| self.take(name)).collect()
     }
 
     /// Returns the remaining entries as normalized key, original key and value.
-    pub fn into_rest(self) -> impl Iterator<Item = (String, String, String)> {
+    pub(crate) fn into_rest(self) -> impl Iterator<Item = (String, String, String)> {
         self.all.into_iter().map(|(name, given)| (name, given.written, given.value))
     }
 }
 
 /// Splits a comma-separated list.
-pub fn list(text: &str) -> impl Iterator<Item = &str> {
+pub(crate) fn list(text: &str) -> impl Iterator<Item = &str> {
     text.split(',').map(str::trim).filter(|part| !part.is_empty())
 }

@@ -9,15 +9,15 @@ use std::{
 };
 
 /// File with the cluster ID passed to `kafka-storage format`.
-pub const CLUSTER_ID: &str = "cluster-id";
+pub(crate) const CLUSTER_ID: &str = "cluster-id";
 
 /// Returns the path of a state file.
-pub fn path(name: &str) -> PathBuf {
+pub(crate) fn path(name: &str) -> PathBuf {
     env::temp_dir().join("milena-kafka").join(name)
 }
 
 /// Returns the path of a state file after creating its directory and removing any existing file.
-pub fn new_path(name: &str) -> Result<PathBuf, String> {
+pub(crate) fn new_path(name: &str) -> Result<PathBuf, String> {
     let dir = path("");
     // The broker may run as another user and must be able to reach its key files.
     let made = DirBuilder::new().recursive(true).mode(0o711).create(&dir);
@@ -28,7 +28,7 @@ pub fn new_path(name: &str) -> Result<PathBuf, String> {
 }
 
 /// Writes a state file that only its owner can read.
-pub fn write(name: &str, text: &str) -> Result<PathBuf, String> {
+pub(crate) fn write(name: &str, text: &str) -> Result<PathBuf, String> {
     let file = new_path(name)?;
     let opened = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&file);
     let written = opened.and_then(|mut opened| opened.write_all(text.as_bytes()));
@@ -37,6 +37,6 @@ pub fn write(name: &str, text: &str) -> Result<PathBuf, String> {
 }
 
 /// Returns the content of a state file, if it exists.
-pub fn read(name: &str) -> Option<String> {
+pub(crate) fn read(name: &str) -> Option<String> {
     fs::read_to_string(path(name)).ok()
 }

@@ -1,18 +1,18 @@
 //! Reimplements Kafka's CLI scripts, with the options and output that health checks and topic setup
 //! containers rely on.
 
-pub mod acls;
+pub(crate) mod acls;
 mod assignment;
-pub mod cluster;
-pub mod configs;
-pub mod consumer;
+pub(crate) mod cluster;
+pub(crate) mod configs;
+pub(crate) mod consumer;
 mod discovery;
 mod flags;
 mod formatter;
-pub mod groups;
-pub mod producer;
-pub mod storage;
-pub mod topics;
+pub(crate) mod groups;
+pub(crate) mod producer;
+pub(crate) mod storage;
+pub(crate) mod topics;
 
 use std::{
     io,

@@ -9,7 +9,7 @@ use kube::core::ObjectMeta;
 use milena_crds::cluster::PodOptions;
 
 /// Keeps only the fields that this module reads. Most of a Node is its image list and its managed fields.
-pub fn trim(node: Node) -> Node {
+pub(crate) fn trim(node: Node) -> Node {
     let ObjectMeta { name, labels, .. } = node.metadata;
     let NodeSpec { taints, unschedulable, .. } = node.spec.unwrap_or_default();
     let conditions = node.status.and_then(|status| status.conditions).unwrap_or_default();
@@ -22,7 +22,7 @@ pub fn trim(node: Node) -> Node {
 }
 
 /// Returns whether a node is ready and accepts pods with these options.
-pub fn accepts_pods(node: &Node, options: &PodOptions) -> bool {
+pub(crate) fn accepts_pods(node: &Node, options: &PodOptions) -> bool {
     let spec = node.spec.clone().unwrap_or_default();
     let mut conditions = node.status.iter().flat_map(|status| status.conditions.iter().flatten());
     let is_ready = conditions.any(|one| one.type_ == "Ready" && one.status == "True");
@@ -45,7 +45,7 @@ fn tolerates(toleration: &Toleration, taint: &Taint) -> bool {
 }
 
 /// Returns whether a volume's node affinity allows this node.
-pub fn can_mount(node: &Node, volume: &PersistentVolume) -> bool {
+pub(crate) fn can_mount(node: &Node, volume: &PersistentVolume) -> bool {
     let affinity = volume.spec.as_ref().and_then(|spec| spec.node_affinity.as_ref());
     let Some(required) = affinity.and_then(|affinity| affinity.required.as_ref()) else { return true };
     required.node_selector_terms.iter().any(|term| matches_term(term, node))

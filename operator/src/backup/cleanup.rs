@@ -22,7 +22,7 @@ const WHEN_DELETED: &str = "/spec/persistentVolumeClaimRetentionPolicy/whenDelet
 
 /// Deletes the backup Secrets of a cluster that has no KafkaCluster, unless the KafkaCluster is about to be
 /// restored.
-pub async fn delete_backup_secrets(context: &Context, handle: &Handle) -> Result<(), Error> {
+pub(crate) async fn delete_backup_secrets(context: &Context, handle: &Handle) -> Result<(), Error> {
     let (namespace, cluster) = &handle.name;
     let api: Api<Secret> = Api::namespaced(context.client.clone(), namespace);
     let found = match with_timeout(api.list_metadata(&selector(cluster))).await {

@@ -33,7 +33,7 @@ enum OwnerChange {
 
 /// Adds missing owner references to all objects of a cluster, including after the KafkaCluster was re-created
 /// or restored.
-pub async fn add_missing_owners(
+pub(crate) async fn add_missing_owners(
     context: &Context,
     handle: &Handle,
     first: &OwnerReference,

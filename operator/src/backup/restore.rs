@@ -34,7 +34,7 @@ const CONCURRENT_RECREATIONS: usize = 16;
 /// Sets `leader` to true once this replica holds the leader election Lease (`held`) and has re-created all
 /// resources that were deleted with their CRDs. If reconcilers started earlier, they would treat the missing
 /// resources as deleted by a user.
-pub async fn lead_after_restore(
+pub(crate) async fn lead_after_restore(
     client: Client,
     scope: Scope,
     mut held: Receiver<bool>,

@@ -27,33 +27,33 @@ const COMPONENT: &str = "copies";
 const CRD_UIDS_ANNOTATION: &str = "milena.dev/definitions";
 
 /// Reads the CRD UIDs from the annotations of the first backup Secret.
-pub fn recorded_crd_uids(annotations: &BTreeMap<String, String>) -> Option<CrdUids> {
+pub(crate) fn recorded_crd_uids(annotations: &BTreeMap<String, String>) -> Option<CrdUids> {
     serde_json::from_str(annotations.get(CRD_UIDS_ANNOTATION)?).ok()
 }
 
 /// Returns the annotation that records the CRD UIDs.
-pub fn crd_uids_annotation(uids: &CrdUids) -> Result<BTreeMap<String, String>, Error> {
+pub(crate) fn crd_uids_annotation(uids: &CrdUids) -> Result<BTreeMap<String, String>, Error> {
     Ok([(CRD_UIDS_ANNOTATION.to_owned(), serde_json::to_string(uids)?)].into())
 }
 
 /// Returns the name of the backup Secret with this number.
-pub fn secret_name(cluster: &str, number: u32) -> String {
+pub(crate) fn secret_name(cluster: &str, number: u32) -> String {
     if number == 0 { format!("{cluster}-copies") } else { format!("{cluster}-copies-{number}") }
 }
 
 /// Returns the number in the name of a backup Secret.
-pub fn number_of(cluster: &str, name: &str) -> Option<u32> {
+pub(crate) fn number_of(cluster: &str, name: &str) -> Option<u32> {
     let rest = name.strip_prefix(cluster)?.strip_prefix("-copies")?;
     if rest.is_empty() { Some(0) } else { rest.strip_prefix('-')?.parse().ok() }
 }
 
 /// Returns the label selector for the backup Secrets of one cluster.
-pub fn selector(cluster: &str) -> ListParams {
+pub(crate) fn selector(cluster: &str) -> ListParams {
     ListParams::default().labels(&format!("{}={cluster},{}={COMPONENT}", names::CLUSTER, names::COMPONENT))
 }
 
 /// Writes all pending changes to the backup Secrets.
-pub async fn write(context: &Context, handle: &Handle) -> Result<(), Error> {
+pub(crate) async fn write(context: &Context, handle: &Handle) -> Result<(), Error> {
     let api: Api<Secret> = Api::namespaced(context.client.clone(), &handle.name.0);
     let owned_by =
         |reference| Owner { namespace: handle.name.0.clone(), cluster: handle.name.1.clone(), reference };

@@ -6,16 +6,16 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 /// The brokers to which the operator has an open, authenticated connection. Such a broker is known to be
 /// running even if its Lease was released or deleted. Clones share the same state.
 #[derive(Clone, Debug, Default)]
-pub struct ConnectedBrokers(Arc<Mutex<BTreeMap<i32, u32>>>);
+pub(crate) struct ConnectedBrokers(Arc<Mutex<BTreeMap<i32, u32>>>);
 
 impl ConnectedBrokers {
     /// Returns whether the broker is connected.
-    pub fn has(&self, broker: i32) -> bool {
+    pub(crate) fn has(&self, broker: i32) -> bool {
         self.counts().contains_key(&broker)
     }
 
     /// Counts the broker as connected until the returned guard is dropped.
-    pub fn hold(&self, broker: i32) -> ConnectionGuard {
+    pub(crate) fn hold(&self, broker: i32) -> ConnectionGuard {
         let mut counts = self.counts();
         let count = counts.entry(broker).or_default();
         *count = count.saturating_add(1);
@@ -28,7 +28,7 @@ impl ConnectedBrokers {
 }
 
 /// Guard for one authenticated connection to a broker.
-pub struct ConnectionGuard(ConnectedBrokers, i32);
+pub(crate) struct ConnectionGuard(ConnectedBrokers, i32);
 
 impl Drop for ConnectionGuard {
     fn drop(&mut self) {

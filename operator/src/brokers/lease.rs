@@ -20,7 +20,7 @@ const SOFT_DELETE_VERSION: u32 = 3;
 
 /// A parsed Lease.
 #[derive(Clone, Debug)]
-pub struct ParsedLease {
+pub(crate) struct ParsedLease {
     /// The state that the broker publishes in the Lease. A change to any of these fields triggers a
     /// reconcile.
     pub published: PublishedState,
@@ -39,7 +39,7 @@ pub struct ParsedLease {
 
 /// The state that a broker publishes in its Lease.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PublishedState {
+pub(crate) struct PublishedState {
     pub epoch: i64,
     pub broker: Broker,
     /// The zone of the broker's node, as the operator wrote it to the Lease.
@@ -71,7 +71,7 @@ pub struct PublishedState {
 }
 
 /// Parses a broker's Lease. Returns None if it is not a broker's Lease or is not filled in yet.
-pub fn read(cluster: &str, lease: &Lease) -> Option<(i32, ParsedLease)> {
+pub(crate) fn read(cluster: &str, lease: &Lease) -> Option<(i32, ParsedLease)> {
     let id = names::broker_of_lease(cluster, lease.metadata.name.as_deref()?)?;
     let spec = lease.spec.as_ref()?;
     let epoch = spec.lease_transitions?;

@@ -11,7 +11,7 @@ use super::{Brokers, ConnectedBrokers, MIN_LEASE_DURATION, Process};
 
 /// A broker that is considered dead but whose Lease does not have the `believed-dead` annotation yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct UnmarkedDeadBroker {
+pub(crate) struct UnmarkedDeadBroker {
     /// Broker id.
     pub broker: i32,
     /// Broker epoch.
@@ -22,7 +22,7 @@ pub struct UnmarkedDeadBroker {
 
 impl Brokers {
     /// Records that the process with this epoch has definitely exited. Returns whether its liveness changed.
-    pub fn apply_exit(&mut self, broker: i32, epoch: i64, now: Instant) -> bool {
+    pub(crate) fn apply_exit(&mut self, broker: i32, epoch: i64, now: Instant) -> bool {
         let before = self.liveness(broker, now);
         if let Some(record) = self.records.get_mut(&broker) {
             record.renewed = None;
@@ -32,12 +32,12 @@ impl Brokers {
     }
 
     /// Records that the broker responded to a probe.
-    pub fn apply_probe_response(&mut self, broker: i32, now: Instant) {
+    pub(crate) fn apply_probe_response(&mut self, broker: i32, now: Instant) {
         self.leases.record_probe_response(broker, now);
     }
 
     /// Returns the processes whose Lease renewal is overdue, and marks them as being probed.
-    pub fn begin_probes(&mut self, now: Instant) -> BTreeMap<i32, Process> {
+    pub(crate) fn begin_probes(&mut self, now: Instant) -> BTreeMap<i32, Process> {
         let overdue = self.leases.begin_probes(now);
         if overdue.is_empty() {
             return BTreeMap::new();
@@ -46,33 +46,33 @@ impl Brokers {
     }
 
     /// Returns the earliest time at which a broker will be late in renewing its Lease and must be probed.
-    pub fn next_overdue(&self, now: Instant) -> Option<Instant> {
+    pub(crate) fn next_overdue(&self, now: Instant) -> Option<Instant> {
         self.leases.next_overdue(now)
     }
 
     /// Returns whether the broker's Lease has expired without the broker having had a full probe timeout to
     /// respond. It should then be probed before it is declared dead.
-    pub fn has_expired_unprobed(&self, broker: i32, now: Instant) -> bool {
+    pub(crate) fn has_expired_unprobed(&self, broker: i32, now: Instant) -> bool {
         self.leases.has_expired_unprobed(broker, now)
     }
 
     /// Records that the process with this epoch confirmed that it is running. Returns whether its liveness
     /// changed.
-    pub fn apply_running(&mut self, broker: i32, epoch: i64, now: Instant) -> bool {
+    pub(crate) fn apply_running(&mut self, broker: i32, epoch: i64, now: Instant) -> bool {
         let before = self.liveness(broker, now);
         self.leases.record_running(broker, epoch, now);
         before != self.liveness(broker, now)
     }
 
     /// Records that the watch failed, so the cached Leases may be stale.
-    pub fn watch_broken(&mut self, now: Instant) {
+    pub(crate) fn watch_broken(&mut self, now: Instant) {
         self.leases.watch_broken(now);
     }
 
     /// Returns all brokers with their liveness, as input for leader elections. If many Leases have expired at
     /// the same time, the likely cause is an API server problem and not dead brokers, so liveness is reported
     /// as unknown.
-    pub fn evaluate(&self, now: Instant) -> broker::Brokers {
+    pub(crate) fn evaluate(&self, now: Instant) -> broker::Brokers {
         let verdict = self.leases.evaluate(now);
         let liveness = |id: &i32| match &verdict {
             Verdict::Brokers(all) => all.get(id).copied().unwrap_or(Liveness::Dead),
@@ -117,7 +117,7 @@ impl Brokers {
     }
 
     /// Returns the shared set of connected brokers.
-    pub fn connected(&self) -> ConnectedBrokers {
+    pub(crate) fn connected(&self) -> ConnectedBrokers {
         self.connected.clone()
     }
 
@@ -129,14 +129,14 @@ impl Brokers {
     }
 
     /// Returns when liveness must be evaluated again if no event arrives.
-    pub fn next_expiry(&self, now: Instant) -> Option<Instant> {
+    pub(crate) fn next_expiry(&self, now: Instant) -> Option<Instant> {
         let contradicted = self.evidently_running(now).map(|(_, until, _)| until);
         self.leases.next_expiry(now).into_iter().chain(contradicted).min()
     }
 
     /// Returns the brokers that seem dead, because their Leases have expired or their processes have exited.
     /// The caller must confirm that they are dead before it elects other leaders.
-    pub fn expired(&self, now: Instant) -> BTreeMap<i32, Process> {
+    pub(crate) fn expired(&self, now: Instant) -> BTreeMap<i32, Process> {
         let expired: Vec<i32> = match self.leases.evaluate(now) {
             Verdict::Suspicious(brokers) => brokers,
             Verdict::Brokers(all) => {
@@ -148,13 +148,13 @@ impl Brokers {
     }
 
     /// Returns whether enough Leases expired together to make an API server problem the more likely cause.
-    pub fn is_suspicious(&self, now: Instant) -> bool {
+    pub(crate) fn is_suspicious(&self, now: Instant) -> bool {
         matches!(self.leases.evaluate(now), Verdict::Suspicious(_))
     }
 
     /// Returns the dead brokers whose Leases still need the `believed-dead` annotation, which tells partition
     /// leaders to remove a broker from their ISRs.
-    pub fn unmarked(&self, now: Instant) -> Vec<UnmarkedDeadBroker> {
+    pub(crate) fn unmarked(&self, now: Instant) -> Vec<UnmarkedDeadBroker> {
         let Verdict::Brokers(verdicts) = self.leases.evaluate(now) else { return Vec::new() };
         let unmarked = |(id, parsed): (i32, &ParsedLease)| {
             let PublishedState { epoch, is_held, is_marked, .. } = parsed.published;

@@ -15,7 +15,7 @@ use super::lease::{ParsedLease, PublishedState};
 
 /// A running broker process and how to connect to it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Process {
+pub(crate) struct Process {
     /// Broker epoch.
     pub epoch: i64,
     /// IP address of the broker's pod.
@@ -26,7 +26,7 @@ pub struct Process {
 
 impl Process {
     /// Returns the address of the broker's internal port and its key, if both are known.
-    pub fn target(&self) -> Option<(SocketAddr, Endpoint)> {
+    pub(crate) fn target(&self) -> Option<(SocketAddr, Endpoint)> {
         let endpoint = self.internal?;
         Some((SocketAddr::new(self.pod_ip.as_deref()?.parse().ok()?, endpoint.port), endpoint))
     }
@@ -35,7 +35,7 @@ impl Process {
 /// A broker that is not registered in the membership object, or whose Lease has a different key than its
 /// registration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct UnverifiedBroker {
+pub(crate) struct UnverifiedBroker {
     /// Broker id.
     pub broker: i32,
     /// The broker epoch in its Lease.
@@ -49,7 +49,7 @@ pub struct UnverifiedBroker {
 /// Pending changes to the membership object, which lists the public keys and addresses of a cluster's
 /// members.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct MembershipChanges {
+pub(crate) struct MembershipChanges {
     /// Whether this operator's public key is missing from the membership object, the KafkaPartitions object
     /// `<cluster>-members`.
     pub operator: bool,
@@ -61,7 +61,7 @@ pub struct MembershipChanges {
 
 /// A broker whose Lease does not have this operator's public key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct MissingOperatorKey {
+pub(crate) struct MissingOperatorKey {
     /// Broker id.
     pub broker: i32,
     /// Broker epoch.
@@ -70,7 +70,7 @@ pub struct MissingOperatorKey {
 
 impl Brokers {
     /// Returns brokers whose Leases do not have `key` as the operator's key.
-    pub fn lacking_operator_key(&self, key: PublicKey) -> Vec<MissingOperatorKey> {
+    pub(crate) fn lacking_operator_key(&self, key: PublicKey) -> Vec<MissingOperatorKey> {
         let missing_key = |(broker, parsed): (i32, &ParsedLease)| {
             let lacks_key = parsed.published.is_held && parsed.published.operator != Some(key);
             lacks_key
@@ -84,7 +84,7 @@ impl Brokers {
 
     /// Returns the process of each broker. A broker that has not registered in the membership object gets no
     /// address, because the address and key in its Lease could be an attacker's.
-    pub fn processes(&self) -> BTreeMap<i32, Process> {
+    pub(crate) fn processes(&self) -> BTreeMap<i32, Process> {
         let process = |id: i32, PublishedState { epoch, pod_ip, internal, .. }: &PublishedState| {
             // Use the broker's entry in the membership object only if the entry has the broker's current
             // epoch or its current pod's address. Other entries may be outdated: a membership object that
@@ -104,33 +104,37 @@ impl Brokers {
 
     /// Stores the membership object, which lists the public keys and addresses of the brokers and the
     /// operator. None means that it was deleted.
-    pub fn apply_members(&mut self, object: Option<&KafkaPartitions>) {
+    pub(crate) fn apply_members(&mut self, object: Option<&KafkaPartitions>) {
         self.members = object.map(|object| Members::read(object.annotations())).unwrap_or_default();
     }
 
     /// Sets whether the operator and all brokers have registered their public keys in the membership object
     /// (`<cluster>-members`), according to the KafkaCluster's status. Once they have, the operator trusts
     /// only those keys and ignores the keys in Leases.
-    pub fn set_members_known(&mut self, are_known: bool) {
+    pub(crate) fn set_members_known(&mut self, are_known: bool) {
         self.are_members_known = are_known;
     }
 
     /// Returns whether the membership object (`<cluster>-members`) already lists the broker with the address,
     /// port and public key in `at`.
-    pub fn is_known(&self, broker: i32, at: &Registration) -> bool {
+    pub(crate) fn is_known(&self, broker: i32, at: &Registration) -> bool {
         let known = self.members.brokers.get(&broker);
         known.is_some_and(|known| (known.address, known.endpoint) == (at.address, at.endpoint))
     }
 
     /// Returns whether the membership object (`<cluster>-members`) has the public keys of an operator and of
     /// all running brokers.
-    pub fn has_all_members(&self) -> bool {
+    pub(crate) fn has_all_members(&self) -> bool {
         self.members.operator.is_some() && self.unverified().next().is_none()
     }
 
     /// Returns how the membership object (`<cluster>-members`) must change so that it lists the public key
     /// `operator` and the running brokers, and drops brokers that are gone and not in `brokers`.
-    pub fn membership_changes(&self, operator: PublicKey, brokers: &BTreeSet<i32>) -> MembershipChanges {
+    pub(crate) fn membership_changes(
+        &self,
+        operator: PublicKey,
+        brokers: &BTreeSet<i32>,
+    ) -> MembershipChanges {
         let is_gone = |id: &i32| {
             let record = self.records.get(id);
             let parsed = record.and_then(|record| record.parsed.as_ref());

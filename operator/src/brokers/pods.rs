@@ -14,7 +14,7 @@ use crate::api::account_name;
 impl Brokers {
     /// Applies a new or changed pod. A terminated broker container means that the process has exited. Returns
     /// whether anything relevant changed.
-    pub fn apply_pod(&mut self, cluster: &str, pod: &Pod, now: Instant) -> bool {
+    pub(crate) fn apply_pod(&mut self, cluster: &str, pod: &Pod, now: Instant) -> bool {
         let Some(id) = names::broker_of_pod(cluster, &pod.name_any()) else { return false };
         let record = self.records.entry(id).or_default();
         let node = pod.spec.as_ref().and_then(|spec| spec.node_name.clone());
@@ -42,7 +42,7 @@ impl Brokers {
     /// Records that a broker's pod was deleted, and that the broker process in its Lease has exited. That
     /// process cannot belong to the replacement pod, which starts only after the deletion. Returns whether
     /// the broker's liveness changed.
-    pub fn remove_pod(&mut self, cluster: &str, name: &str, now: Instant) -> bool {
+    pub(crate) fn remove_pod(&mut self, cluster: &str, name: &str, now: Instant) -> bool {
         let Some(id) = names::broker_of_pod(cluster, name) else { return false };
         let Some(record) = self.records.get_mut(&id) else { return false };
         (record.node, record.reachability.pod, record.address) = (None, None, None);
@@ -53,12 +53,12 @@ impl Brokers {
     }
 
     /// Returns whether any broker has a pod.
-    pub fn has_pods(&self) -> bool {
+    pub(crate) fn has_pods(&self) -> bool {
         self.records.values().any(|record| record.reachability.pod.is_some())
     }
 
     /// Returns the node and IP address of each broker's pod.
-    pub fn pod_addresses(&self) -> Vec<(String, IpAddr)> {
+    pub(crate) fn pod_addresses(&self) -> Vec<(String, IpAddr)> {
         self.records.values().filter_map(|record| record.node.clone().zip(record.address)).collect()
     }
 }

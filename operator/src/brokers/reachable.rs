@@ -22,7 +22,7 @@ use super::{BrokerState, Brokers, MIN_LEASE_DURATION, Process, readiness};
 
 /// The facts about one broker that decide whether Services route to it.
 #[derive(Debug, Default)]
-pub struct Reachability {
+pub(crate) struct Reachability {
     pub pod: Option<RoutedPod>,
     /// Broker epoch of the last process whose exit Kubernetes reported.
     pub reported_exit: Option<i64>,
@@ -35,14 +35,14 @@ pub struct Reachability {
 
 impl Reachability {
     /// Records a renewal of the broker's Lease.
-    pub fn apply_renewal(&mut self, now: Instant) {
+    pub(crate) fn apply_renewal(&mut self, now: Instant) {
         (self.renewed_at, self.has_responded) = (now, None);
     }
 }
 
 /// The fields of a pod that matter to its Services.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RoutedPod {
+pub(crate) struct RoutedPod {
     pub name: String,
     pub uid: String,
     has_label: bool,
@@ -51,7 +51,7 @@ pub struct RoutedPod {
 }
 
 impl RoutedPod {
-    pub fn of(pod: &Pod) -> Self {
+    pub(crate) fn of(pod: &Pod) -> Self {
         Self {
             name: pod.name_any(),
             uid: pod.uid().unwrap_or_default(),
@@ -62,14 +62,14 @@ impl RoutedPod {
     }
 
     /// Returns whether the pod is terminating and has the label, or is running and lacks it.
-    pub fn may_need_relabeling(&self) -> bool {
+    pub(crate) fn may_need_relabeling(&self) -> bool {
         self.has_label == self.is_terminating
     }
 }
 
 /// A write that takes a broker out of its Services or puts it back.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum RoutingChange {
+pub(crate) enum RoutingChange {
     /// Annotate the Lease as withdrawn, if it still has this resourceVersion.
     MarkWithdrawn(String),
     RemoveLabel(RoutedPod),
@@ -132,7 +132,7 @@ impl BrokerState {
 impl Brokers {
     /// Returns the next write for each broker that needs one. `operator` is this replica's public key, and
     /// `leads` says whether a broker leads any partition.
-    pub fn routing_changes(
+    pub(crate) fn routing_changes(
         &self,
         operator: &str,
         leads: impl Fn(i32) -> bool,
@@ -148,7 +148,7 @@ impl Brokers {
     }
 
     /// Records that a pod's label was written, unless the pod has been replaced since.
-    pub fn apply_label(&mut self, broker: i32, uid: &str, has_label: bool) {
+    pub(crate) fn apply_label(&mut self, broker: i32, uid: &str, has_label: bool) {
         let Some(record) = self.records.get_mut(&broker) else { return };
         record.reachability.label_error = None;
         if let Some(pod) = record.reachability.pod.as_mut().filter(|pod| pod.uid == uid) {
@@ -157,14 +157,14 @@ impl Brokers {
     }
 
     /// Records why a pod's label could not be restored. Returns whether this is the first such failure.
-    pub fn apply_label_error(&mut self, broker: i32, error: String) -> bool {
+    pub(crate) fn apply_label_error(&mut self, broker: i32, error: String) -> bool {
         self.records
             .get_mut(&broker)
             .is_some_and(|record| record.reachability.label_error.replace(error).is_none())
     }
 
     /// Describes each broker that stays withdrawn because its pod cannot be updated.
-    pub fn label_errors(&self) -> impl Iterator<Item = String> {
+    pub(crate) fn label_errors(&self) -> impl Iterator<Item = String> {
         self.records.iter().filter_map(|(id, record)| {
             let pod = &record.running_pod().filter(|pod| !pod.has_label)?.name;
             Some(format!(
@@ -177,14 +177,14 @@ impl Brokers {
 
     /// Returns the dead brokers that must be probed, because clients may still reach a broker that is only cut
     /// off from the API server.
-    pub fn vanished(&self) -> BTreeMap<i32, Process> {
+    pub(crate) fn vanished(&self) -> BTreeMap<i32, Process> {
         let mut processes = self.processes();
         processes.retain(|id, _| self.records.get(id).is_some_and(BrokerState::has_vanished));
         processes
     }
 
     /// Records the result of a probe, unless the broker has renewed its Lease since the probe began.
-    pub fn apply_reachability(&mut self, broker: i32, has_responded: bool, begun: Instant) {
+    pub(crate) fn apply_reachability(&mut self, broker: i32, has_responded: bool, begun: Instant) {
         if let Some(record) = self.records.get_mut(&broker)
             && record.reachability.renewed_at <= begun
         {
@@ -198,7 +198,7 @@ impl Brokers {
     }
 
     /// Returns whether brokers are ready but none of their pods is, for example because of a sidecar.
-    pub fn serve_only_in_unready_pods(&self) -> bool {
+    pub(crate) fn serve_only_in_unready_pods(&self) -> bool {
         let serves = |record: &&BrokerState| {
             record.running_pod().is_some_and(|pod| pod.has_label && pod.is_broker_ready)
         };

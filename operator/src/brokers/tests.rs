@@ -16,7 +16,7 @@ use super::{Brokers, MembershipChanges, MissingOperatorKey, UnverifiedBroker};
 
 const SECOND: Duration = Duration::from_secs(1);
 
-pub fn lease(broker: i32, epoch: i32, renewed: u32) -> Lease {
+pub(crate) fn lease(broker: i32, epoch: i32, renewed: u32) -> Lease {
     serde_json::from_value(json!({
         "metadata": {
             "name": format!("demo-{broker}"),
@@ -35,7 +35,7 @@ pub fn lease(broker: i32, epoch: i32, renewed: u32) -> Lease {
     .unwrap()
 }
 
-pub fn pod(broker: i32, state: serde_json::Value) -> Pod {
+pub(crate) fn pod(broker: i32, state: serde_json::Value) -> Pod {
     serde_json::from_value(json!({
         "metadata": { "name": format!("demo-{broker}"), "labels": { "milena.dev/reachable": "true" } },
         "status": { "containerStatuses": [{
@@ -46,7 +46,7 @@ pub fn pod(broker: i32, state: serde_json::Value) -> Pod {
     .unwrap()
 }
 
-pub fn terminated(at: &str) -> serde_json::Value {
+pub(crate) fn terminated(at: &str) -> serde_json::Value {
     json!({ "terminated": { "exitCode": 137, "finishedAt": at } })
 }
 
@@ -429,7 +429,7 @@ fn late_response_restores_no_old_epoch_or_deleted_lease() {
 
 /// Returns the KafkaPartitions object `demo-members`, whose annotations register the brokers' addresses and
 /// keys.
-pub fn members(annotations: &[(&str, &str)]) -> KafkaPartitions {
+pub(crate) fn members(annotations: &[(&str, &str)]) -> KafkaPartitions {
     let annotations: BTreeMap<_, _> = annotations.iter().copied().collect();
     let metadata = json!({ "name": "demo-members", "annotations": annotations });
     serde_json::from_value(json!({
@@ -438,7 +438,7 @@ pub fn members(annotations: &[(&str, &str)]) -> KafkaPartitions {
     .unwrap()
 }
 
-pub fn pod_at(address: &str) -> Pod {
+pub(crate) fn pod_at(address: &str) -> Pod {
     let mut pod = pod(0, json!({ "running": {} }));
     pod.spec.get_or_insert_default().service_account_name = Some("demo-broker".to_owned());
     pod.status.get_or_insert_default().pod_ip = Some(address.to_owned());

@@ -22,13 +22,13 @@ impl BrokerState {
 
 impl Brokers {
     /// Returns whether any Lease claims that an unsupported broker is running.
-    pub fn has_unsupported_lease(&self) -> bool {
+    pub(crate) fn has_unsupported_lease(&self) -> bool {
         self.records.values().any(|record| record.unsupported_lease().is_some())
     }
 
     /// Returns whether an unsupported broker is running. Users can write Leases, so the broker must also have a
     /// pod and a registration for the Lease's broker epoch, and the Lease's own duration is ignored.
-    pub fn has_live_unsupported_broker(&self, now: Instant) -> bool {
+    pub(crate) fn has_live_unsupported_broker(&self, now: Instant) -> bool {
         self.records.iter().any(|(id, record)| {
             let Some(published) = record.unsupported_lease() else { return false };
             // A registration without a key is not renewed when its broker restarts.

@@ -50,18 +50,18 @@ struct Predecessor {
 }
 
 /// Returns the name of the Secret with the history.
-pub fn secret_name(cluster: &Owner) -> String {
+pub(crate) fn secret_name(cluster: &Owner) -> String {
     format!("{}-history", names::ca_secret(&cluster.cluster))
 }
 
 /// Returns whether the cluster has recorded a user-provided CA.
-pub async fn has_history(secrets: &Secrets<'_>, cluster: &Owner) -> Result<bool, Error> {
+pub(crate) async fn has_history(secrets: &Secrets<'_>, cluster: &Owner) -> Result<bool, Error> {
     let found = secrets.get(&secret_name(cluster)).await?;
     Ok(found.is_some_and(|found| cluster.claim(&found, Component::CaHistory) != Claim::Foreign))
 }
 
 /// Records the CA from the user's Secret `source`, and returns it with the predecessors that are still trusted.
-pub async fn with_predecessors(
+pub(crate) async fn with_predecessors(
     secrets: &Secrets<'_>,
     cluster: &Owner,
     source: &Secret,

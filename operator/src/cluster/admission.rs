@@ -26,13 +26,13 @@ use crate::state::{Handle, Summary};
 const MAX_NAMED_TOPICS: usize = 10;
 
 /// The last dry run: the generation and the number of owned objects, its time, and its problems.
-pub type LastDryRun = Option<((Option<i64>, usize), Instant, Vec<Invalid>)>;
+pub(crate) type LastDryRun = Option<((Option<i64>, usize), Instant, Vec<Invalid>)>;
 
 /// Decides which spec is in effect and records it. Adds the reasons to `findings` if the spec is refused.
 ///
 /// # Errors
 /// A routine error, such as a concurrent change of the KafkaCluster.
-pub async fn review(
+pub(crate) async fn review(
     handle: &Handle,
     context: &Context,
     observed: &Observed,

@@ -26,17 +26,17 @@ use crate::state::{Handle, OwnedName};
 const CLASS: &str = "loadBalancerClass";
 
 /// Returns an object's key in the cache.
-pub fn name_of(desired: &DesiredObject) -> OwnedName {
+pub(crate) fn name_of(desired: &DesiredObject) -> OwnedName {
     (desired.resource.plural.clone(), desired.object.name_any())
 }
 
 /// Returns an object's kind and name, for messages.
-pub fn title(desired: &DesiredObject) -> String {
+pub(crate) fn title(desired: &DesiredObject) -> String {
     format!("{} {}", desired.resource.kind, desired.object.name_any())
 }
 
 /// Applies an object if it differs from its live version.
-pub async fn apply(
+pub(crate) async fn apply(
     handle: &Handle,
     context: &Context,
     observed: &Observed,
@@ -98,7 +98,7 @@ pub async fn apply(
 }
 
 /// Updates only whether a Service selects its pods by the label `milena.dev/reachable`, so that manual edits stay.
-pub async fn patch_reachable_selector(
+pub(crate) async fn patch_reachable_selector(
     handle: &Handle,
     context: &Context,
     observed: &Observed,
@@ -130,7 +130,7 @@ pub async fn patch_reachable_selector(
 }
 
 /// Asks the API server whether [`apply`] would succeed.
-pub async fn dry_run(
+pub(crate) async fn dry_run(
     context: &Context,
     observed: &Observed,
     cluster: &ResolvedCluster,
@@ -299,7 +299,7 @@ fn name_taken(resource: &ApiResource, present: &DynamicObject) -> Failure {
 }
 
 /// Deletes an object if the cluster owns it.
-pub async fn delete(
+pub(crate) async fn delete(
     context: &Context,
     cluster: &ResolvedCluster,
     plural: &str,

@@ -23,16 +23,16 @@ use super::pools::Pool;
 use super::validate::ResolvedCluster;
 use crate::api::{MANAGER, owner};
 
-pub use config::{FILE, properties, restart_settings};
-pub use external_access::{
+pub(crate) use config::{FILE, properties, restart_settings};
+pub(crate) use external_access::{
     BOOTSTRAP_PORT, broker_port, has_service_for_each_broker, is_superseded_slice, service_of_broker,
 };
-pub use pod::{IMAGE, NODE, is_log_volume, template};
-pub use pod_extensions::check_additions;
-pub use rbac::{account_name, grants_connectors};
+pub(crate) use pod::{IMAGE, NODE, is_log_volume, template};
+pub(crate) use pod_extensions::check_additions;
+pub(crate) use rbac::{account_name, grants_connectors};
 
 /// Returns the kinds that a KafkaCluster owns.
-pub fn kinds() -> [ApiResource; 7] {
+pub(crate) fn kinds() -> [ApiResource; 7] {
     use k8s_openapi::api::{apps::v1 as apps, core::v1 as core, policy::v1 as policy, rbac::v1 as rbac};
     [
         ApiResource::erase::<core::ServiceAccount>(&()),
@@ -47,13 +47,13 @@ pub fn kinds() -> [ApiResource; 7] {
 
 /// Returns the kinds that a KafkaCluster only owns if it has external listeners. The operator also works
 /// without permission to read them.
-pub fn external_kinds() -> [ApiResource; 1] {
+pub(crate) fn external_kinds() -> [ApiResource; 1] {
     [ApiResource::erase::<k8s_openapi::api::discovery::v1::EndpointSlice>(&())]
 }
 
 /// The desired state of one object.
 #[derive(Clone, Debug)]
-pub struct DesiredObject {
+pub(crate) struct DesiredObject {
     /// The kind of the object.
     pub resource: ApiResource,
     /// The object as it is sent to the API server.
@@ -68,7 +68,7 @@ pub struct DesiredObject {
 ///
 /// # Errors
 /// Fails if an object cannot be serialized.
-pub fn build(
+pub(crate) fn build(
     cluster: &ResolvedCluster,
     evictable: Evictable,
     served: Option<&ResolvedListeners>,
@@ -128,7 +128,7 @@ where
 
 /// Builds the objects for `spec.listeners`: the ConfigMap with the CA certificate, and the Services and
 /// EndpointSlices for external clients.
-pub fn listener_objects(
+pub(crate) fn listener_objects(
     cluster: &ResolvedCluster,
     served: &ResolvedListeners,
 ) -> Result<Vec<DesiredObject>, serde_json::Error> {
@@ -153,12 +153,12 @@ fn pool_label(pool: &Pool) -> Option<(String, String)> {
 }
 
 /// Returns list parameters that select the brokers' pods or PVCs.
-pub fn list_params(cluster: &str) -> ListParams {
+pub(crate) fn list_params(cluster: &str) -> ListParams {
     ListParams::default().labels(&selector_text(cluster))
 }
 
 /// Returns the [`selector`] in kubectl syntax.
-pub fn selector_text(cluster: &str) -> String {
+pub(crate) fn selector_text(cluster: &str) -> String {
     selector(cluster).iter().map(|(key, value)| format!("{key}={value}")).collect::<Vec<_>>().join(",")
 }
 
@@ -183,7 +183,7 @@ fn labels(cluster: &str) -> BTreeMap<String, String> {
 }
 
 /// Returns the metadata of an object that the KafkaCluster owns.
-pub fn metadata(cluster: &ResolvedCluster, name: String) -> ObjectMeta {
+pub(crate) fn metadata(cluster: &ResolvedCluster, name: String) -> ObjectMeta {
     ObjectMeta {
         name: Some(name),
         namespace: Some(cluster.namespace.clone()),

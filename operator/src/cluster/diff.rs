@@ -11,7 +11,7 @@ use crate::hash::fnv1a;
 
 /// Hashes of the request and the response of this process's last server-side apply of one object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Applied {
+pub(crate) struct Applied {
     /// Hash of the object that the operator sent to the API server.
     pub sent: u64,
     /// Hash of the object that the API server returned, including defaults and fields of other managers.
@@ -20,7 +20,7 @@ pub struct Applied {
 
 /// Why an object must be applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ApplyCause {
+pub(crate) enum ApplyCause {
     /// The object does not exist.
     Absent,
     /// The desired state has changed.
@@ -34,7 +34,7 @@ pub enum ApplyCause {
 ///
 /// An object that is unchanged since the last apply counts as up to date even if it has fields of other field
 /// managers, because another apply would not remove them.
-pub fn decide(
+pub(crate) fn decide(
     desired: &DynamicObject,
     sent: u64,
     live: Option<&DynamicObject>,
@@ -58,7 +58,7 @@ pub fn decide(
 /// Returns whether an apply undid another writer's edit or deletion of an object. `live` is the object before
 /// the apply, and `got` the object after it. `was_applied` says whether this process has applied the object
 /// before; if not, a missing object counts as new and not as deleted.
-pub fn reverted_drift(
+pub(crate) fn reverted_drift(
     reason: ApplyCause,
     was_applied: bool,
     live: Option<&DynamicObject>,
@@ -75,20 +75,20 @@ pub fn reverted_drift(
 }
 
 /// Returns the hash of a desired object, including its annotations if it has any.
-pub fn hash(desired: &DynamicObject) -> u64 {
+pub(crate) fn hash(desired: &DynamicObject) -> u64 {
     let annotations = desired.annotations();
     let noted = if annotations.is_empty() { 0 } else { fnv1a(json!(annotations).to_string().as_bytes()) };
     hash_content(desired, |_| true) ^ noted
 }
 
 /// Formats a hash for the annotation `milena.dev/applied`.
-pub fn format_hash(hash: u64) -> String {
+pub(crate) fn format_hash(hash: u64) -> String {
     format!("{hash:016x}")
 }
 
 /// Returns the hash of everything in a live object that an apply could change. It excludes the status,
 /// server-managed metadata and the annotations of other controllers.
-pub fn fingerprint(live: &DynamicObject) -> u64 {
+pub(crate) fn fingerprint(live: &DynamicObject) -> u64 {
     hash_content(live, |field| field != "status")
         ^ fnv1a(live.annotations().get(names::APPLIED).map_or(b"", |text| text.as_bytes()))
 }
@@ -115,7 +115,7 @@ fn covers(live: &DynamicObject, desired: &DynamicObject) -> bool {
 }
 
 /// Returns whether `live` has every field of `desired`, and lists of the same length.
-pub fn contains(live: &Value, desired: &Value) -> bool {
+pub(crate) fn contains(live: &Value, desired: &Value) -> bool {
     match (live, desired) {
         (Value::Object(live), Value::Object(desired)) => desired
             .iter()

@@ -12,7 +12,7 @@ use super::{is_paused, status};
 use crate::state::Summary;
 
 /// Returns the `BrokersEmpty` condition.
-pub fn condition(cluster: &KafkaCluster, summary: &Summary) -> Option<Condition> {
+pub(crate) fn condition(cluster: &KafkaCluster, summary: &Summary) -> Option<Condition> {
     let text = cluster.annotations().get(names::EMPTY_BROKERS)?;
     let (value, reason, message) = drain_state(cluster, text, summary);
     Some(status::condition(cluster, BROKERS_EMPTY, value, reason, message))
@@ -62,7 +62,7 @@ fn drain_state(cluster: &KafkaCluster, text: &str, summary: &Summary) -> (&'stat
 }
 
 /// Returns an error message if an annotation lists ids that are not brokers of the cluster.
-pub fn check_broker_ids(cluster: &KafkaCluster, annotation: &str, text: &str) -> Option<String> {
+pub(crate) fn check_broker_ids(cluster: &KafkaCluster, annotation: &str, text: &str) -> Option<String> {
     let ids = cluster.spec.broker_ids();
     let is_broker = |id: &str| plain(id).parse().is_ok_and(|id: i32| ids.contains(&id));
     let wrong: Vec<&str> = text.split(',').map(str::trim).filter(|id| !is_broker(id)).collect();
@@ -76,7 +76,7 @@ pub fn check_broker_ids(cluster: &KafkaCluster, annotation: &str, text: &str) ->
 }
 
 /// Describes the progress of reassignments.
-pub fn progress(summary: &Summary) -> String {
+pub(crate) fn progress(summary: &Summary) -> String {
     format!(
         "{} partitions have moved, {} are moving with {} MiB left to copy, {} more replicas are queued",
         summary.moved,
@@ -87,7 +87,7 @@ pub fn progress(summary: &Summary) -> String {
 }
 
 /// Returns why partitions cannot be moved off brokers and how to fix that, or None if they can.
-pub fn blocked_reason(summary: &Summary) -> Option<String> {
+pub(crate) fn blocked_reason(summary: &Summary) -> Option<String> {
     let mut all = Vec::new();
     if !summary.too_wide_topics.is_empty() {
         all.push(format!(

@@ -10,7 +10,7 @@ use super::status::previous_condition;
 use crate::conditions::is_failure;
 
 /// Returns the conditions whose new reason needs an Event, each with the Event's type. The caller handles `Ready`.
-pub fn changed_conditions<'a>(
+pub(crate) fn changed_conditions<'a>(
     cluster: &KafkaCluster,
     status: &'a KafkaClusterStatus,
 ) -> impl Iterator<Item = (EventType, &'a Condition)> {
@@ -27,7 +27,7 @@ pub fn changed_conditions<'a>(
 
 /// Orders conditions for the `REASON` column, which shows the first that is false: `Ready`, failures, work in
 /// progress, and advice about placement.
-pub fn sort_by_importance(conditions: &mut [Condition]) {
+pub(crate) fn sort_by_importance(conditions: &mut [Condition]) {
     conditions.sort_by_key(|condition| {
         let is_advice = [BALANCED, BROKERS_APART, REBALANCED].contains(&condition.type_.as_str());
         (condition.type_ != READY, is_advice, !is_failure(condition))
@@ -58,8 +58,7 @@ mod tests {
         let reasons = conditions.each_ref().map(|condition| condition.reason.as_str());
         assert_eq!(reasons, [READY, "AnyNewReason", "Upgrading", "BrokersEmpty", "Uneven"]);
 
-        let mut status = KafkaClusterStatus::default();
-        status.conditions = conditions.into();
+        let status = KafkaClusterStatus { conditions: conditions.into(), ..KafkaClusterStatus::default() };
         let events: Vec<_> =
             changed_conditions(&cluster, &status).map(|(type_, it)| (type_, &*it.reason)).collect();
         assert_eq!(events, [(EventType::Warning, "AnyNewReason"), (EventType::Normal, "BrokersEmpty")]);

@@ -12,7 +12,7 @@ const MAX_LISTED: usize = 16;
 
 /// Why a step failed.
 #[derive(Debug)]
-pub enum Failure {
+pub(crate) enum Failure {
     /// A problem that only the user can fix.
     Spec(Invalid),
     /// A failed request.
@@ -33,14 +33,14 @@ impl From<Invalid> for Failure {
 
 impl Failure {
     /// Returns whether the API server or a webhook is down, so that similar requests would wait in vain.
-    pub fn is_outage(&self) -> bool {
+    pub(crate) fn is_outage(&self) -> bool {
         matches!(self, Self::Error(Error::Timeout | Error::Api(_)))
     }
 }
 
 /// The failures of one reconcile.
 #[derive(Debug, Default)]
-pub struct Failures {
+pub(crate) struct Failures {
     /// The failures to report.
     pub problems: Vec<Invalid>,
     /// The error that requires a retry.
@@ -50,7 +50,7 @@ pub struct Failures {
 impl Failures {
     /// Returns the result of the step that handles `subject`, or records its failure. Conflicts and timeouts
     /// are retried, but not reported.
-    pub fn check<T>(&mut self, subject: &str, result: Result<T, impl Into<Failure>>) -> Option<T> {
+    pub(crate) fn check<T>(&mut self, subject: &str, result: Result<T, impl Into<Failure>>) -> Option<T> {
         match result.map_err(Into::into) {
             Ok(value) => return Some(value),
             Err(Failure::Spec(problem)) => self.problems.push(problem),
@@ -65,7 +65,7 @@ impl Failures {
     }
 
     /// Returns the first failure's reason, with the messages of all failures.
-    pub fn summary(&self) -> Option<Invalid> {
+    pub(crate) fn summary(&self) -> Option<Invalid> {
         let reason = self.problems.first()?.reason;
         let mut messages: Vec<String> = Vec::new();
         for problem in &self.problems {
@@ -82,7 +82,7 @@ impl Failures {
 }
 
 /// Converts a failed request about `subject` into a condition's reason and message.
-pub fn describe(subject: &str, error: &Error) -> Invalid {
+pub(crate) fn describe(subject: &str, error: &Error) -> Invalid {
     let (reason, advice) = match error {
         Error::Refused(_) => (Reason::Refused, ""),
         _ => {

@@ -5,7 +5,7 @@
 //! certificate stays in use, and a condition reports the problem.
 
 mod addresses;
-pub mod dry_run;
+pub(crate) mod dry_run;
 mod plan;
 mod pod_locations;
 mod route_sync;
@@ -44,11 +44,11 @@ use crate::{
     secrets::{Component, DesiredSecret, Secrets, rbac, text},
 };
 
-pub use plan::{ListenerProblem, Plan};
-pub use pod_locations::PodLocation;
-pub use routes::check_routes;
-pub use slice_migration::REWRITE_DELAY;
-pub use token_reviews::revoke_orphaned_bindings;
+pub(crate) use plan::{ListenerProblem, Plan};
+pub(crate) use pod_locations::PodLocation;
+pub(crate) use routes::check_routes;
+pub(crate) use slice_migration::REWRITE_DELAY;
+pub(crate) use token_reviews::revoke_orphaned_bindings;
 
 /// Polling interval while a route is not accepted.
 const PENDING_ROUTE_INTERVAL: Duration = Duration::from_secs(3);
@@ -59,7 +59,7 @@ const MAX_EXPIRY_CHECK_INTERVAL: Duration = Duration::from_secs(3600);
 
 /// State that is kept between reconciles.
 #[derive(Default)]
-pub struct ListenersState {
+pub(crate) struct ListenersState {
     nodes: pod_locations::NodeAddressCache,
     reviews: token_reviews::BindingState,
     routes: route_sync::RouteSync,
@@ -72,7 +72,7 @@ pub struct ListenersState {
 
 /// The resolved listeners of a cluster.
 #[derive(Default)]
-pub struct ResolvedListeners {
+pub(crate) struct ResolvedListeners {
     /// The listener config and its problems.
     pub plan: Plan,
     /// The certificates of the cluster CA, if there is a CA.
@@ -93,18 +93,18 @@ pub struct ResolvedListeners {
 
 impl ResolvedListeners {
     /// Returns the input for building the Services and EndpointSlices, which need no Secret.
-    pub fn unresolved(locations: &[PodLocation]) -> Self {
+    pub(crate) fn unresolved(locations: &[PodLocation]) -> Self {
         Self { locations: locations.to_vec(), ..Self::default() }
     }
 
     /// Returns the first problem that prevents clients from connecting.
-    pub fn problem(&self) -> Option<Invalid> {
+    pub(crate) fn problem(&self) -> Option<Invalid> {
         let problem = self.plan.problems.iter().find(|problem| problem.is_unserved)?;
         Some(Invalid { reason: problem.reason, message: problem.describe() })
     }
 
     /// Returns the delay until the next reconcile if no event arrives.
-    pub fn next_check(&self, cluster: &ResolvedCluster) -> Duration {
+    pub(crate) fn next_check(&self, cluster: &ResolvedCluster) -> Duration {
         let has_secrets =
             cluster.spec.listeners.iter().flatten().any(|one| !plan::secrets_of(one).is_empty());
         if self.plan.problems.iter().any(|problem| problem.reason == Reason::RouteNotAccepted) {
@@ -120,7 +120,10 @@ impl ResolvedListeners {
 }
 
 /// Returns the brokers' pods if the cluster has external listeners.
-pub async fn locate_pods(context: &Context, cluster: &ResolvedCluster) -> Result<Vec<PodLocation>, Error> {
+pub(crate) async fn locate_pods(
+    context: &Context,
+    cluster: &ResolvedCluster,
+) -> Result<Vec<PodLocation>, Error> {
     match cluster.external_listeners().next() {
         Some(_) => pod_locations::find(context, cluster).await,
         None => Ok(Vec::new()),
@@ -128,7 +131,7 @@ pub async fn locate_pods(context: &Context, cluster: &ResolvedCluster) -> Result
 }
 
 /// Derives the external listeners from their Services, as far as EndpointSlices depend on them.
-pub fn of_existing_services(observed: &Observed) -> Vec<Listener> {
+pub(crate) fn of_existing_services(observed: &Observed) -> Vec<Listener> {
     let prefix = names::external_service(&observed.cluster.name_any(), "");
     let listener = |name: &str, live: &DynamicObject| {
         let spec = parse(live)?.spec.filter(|spec| spec.selector.is_none())?;
@@ -149,12 +152,12 @@ pub fn of_existing_services(observed: &Observed) -> Vec<Listener> {
 }
 
 /// Returns the kind and name of the listeners Secret, for messages.
-pub fn secret_title(cluster: &ResolvedCluster) -> String {
+pub(crate) fn secret_title(cluster: &ResolvedCluster) -> String {
     format!("Secret {}", names::listeners_secret(&cluster.name))
 }
 
 /// Resolves the listener config. Returns None if `spec.listeners` is unset.
-pub async fn prepare(
+pub(crate) async fn prepare(
     context: &Context,
     observed: &Observed,
     cluster: &ResolvedCluster,
@@ -261,14 +264,14 @@ fn without_secret_access(reason: &str) -> ResolvedListeners {
 }
 
 /// Returns the `Listeners` condition, which is only present while there is a problem.
-pub fn condition(cluster: &KafkaCluster, prepared: &ResolvedListeners) -> Option<Condition> {
+pub(crate) fn condition(cluster: &KafkaCluster, prepared: &ResolvedListeners) -> Option<Condition> {
     let first = prepared.plan.problems.first()?;
     let all: Vec<String> = prepared.plan.problems.iter().map(ListenerProblem::describe).collect();
     Some(status::condition(cluster, LISTENERS, "False", first.reason, all.join("; ")))
 }
 
 /// Writes the listener config to its Secret, or clears it if `spec.listeners` is unset.
-pub async fn publish(
+pub(crate) async fn publish(
     context: &Context,
     observed: &Observed,
     cluster: &ResolvedCluster,
@@ -319,6 +322,6 @@ async fn clear_config(secrets: &Secrets<'_>, cluster: &ResolvedCluster, name: &s
 }
 
 /// Cleans up the objects of a deleted cluster that Kubernetes does not garbage collect.
-pub async fn clean_up(context: &Context, namespace: &str, name: &str, saved: &mut ListenersState) {
+pub(crate) async fn clean_up(context: &Context, namespace: &str, name: &str, saved: &mut ListenersState) {
     token_reviews::unbind(context, namespace, name, &mut saved.reviews).await;
 }

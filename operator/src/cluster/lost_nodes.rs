@@ -25,7 +25,7 @@ const NODE_RETURN_TIMEOUT: SignedDuration = SignedDuration::from_secs(30);
 const NODE_LABELS: [&str; 4] = ["/hostname", "/node", "/nodename", "/nodeid"];
 
 /// Returns the brokers among `pods` that wait for a lost node, with the name of that node.
-pub async fn find(
+pub(crate) async fn find(
     context: &Context,
     cluster: &ResolvedCluster,
     pods: &[Pod],

@@ -38,7 +38,7 @@ const RANGES_WRITE_INTERVAL: Duration = Duration::from_secs(2);
 const RANGES_PERIOD: Duration = Duration::from_secs(30);
 
 /// Starts one Node watch for all clusters. The value is None until the initial list is complete.
-pub fn watch_nodes(client: Client) -> Receiver<Option<Nodes>> {
+pub(crate) fn watch_nodes(client: Client) -> Receiver<Option<Nodes>> {
     let known = Sender::new(None);
     let receiver = known.subscribe();
     tokio::spawn(async move {
@@ -101,7 +101,11 @@ async fn follow_nodes(api: Api<Node>, known: &Sender<Option<Nodes>>) -> Result<(
 
 /// Keeps the `milena.dev/node-ranges` annotation of one cluster up to date until the cluster is gone or the
 /// operator stops.
-pub async fn publish_node_ranges(handle: Arc<Handle>, context: Context, mut nodes: Receiver<Option<Nodes>>) {
+pub(crate) async fn publish_node_ranges(
+    handle: Arc<Handle>,
+    context: Context,
+    mut nodes: Receiver<Option<Nodes>>,
+) {
     let mut uses_pod_cidrs = true;
     while context.wait_until_active().await && !handle.is_closed() {
         let (cluster, published, pods) = {

@@ -22,7 +22,7 @@ const MAX_MESSAGE: usize = 2000;
 ///
 /// # Errors
 /// A message with the invalid field and how to fix it.
-pub fn check(spec: &KafkaClusterSpec) -> Result<(), String> {
+pub(crate) fn check(spec: &KafkaClusterSpec) -> Result<(), String> {
     let (Some(own), Some(origin)) = (&spec.object_storage, spec.origin()) else { return Ok(()) };
     let field = if spec.copy_of.is_some() { "spec.copyOf" } else { "spec.restoreFrom" };
     if let Some(Err(error)) = origin.moment.as_ref().map(|moment| moment.parse::<Timestamp>()) {
@@ -39,7 +39,7 @@ pub fn check(spec: &KafkaClusterSpec) -> Result<(), String> {
 
 /// Returns the environment variables that configure object storage in broker pods. A cluster without a bucket
 /// gets none, so that upgrading the operator does not change its pod template and restart its brokers.
-pub fn variables(spec: &KafkaClusterSpec) -> impl Iterator<Item = (&'static str, String)> {
+pub(crate) fn variables(spec: &KafkaClusterSpec) -> impl Iterator<Item = (&'static str, String)> {
     let (own, origin) = (spec.object_storage.as_ref(), spec.origin());
     let names = |names: &[String]| (!names.is_empty()).then(|| names.join(","));
     let all = [
@@ -60,7 +60,7 @@ pub fn variables(spec: &KafkaClusterSpec) -> impl Iterator<Item = (&'static str,
 }
 
 /// Returns the volume and mount of the credentials Secret.
-pub fn credentials(spec: &KafkaClusterSpec) -> Option<(Volume, VolumeMount)> {
+pub(crate) fn credentials(spec: &KafkaClusterSpec) -> Option<(Volume, VolumeMount)> {
     let secret_name = Some(spec.object_storage.as_ref()?.credentials_secret.clone()?);
     let (name, secret) =
         (CREDENTIALS.to_owned(), Some(SecretVolumeSource { secret_name, ..SecretVolumeSource::default() }));
@@ -71,14 +71,14 @@ pub fn credentials(spec: &KafkaClusterSpec) -> Option<(Volume, VolumeMount)> {
 }
 
 /// Returns the annotations of the brokers' ServiceAccount.
-pub fn identity(spec: &KafkaClusterSpec) -> BTreeMap<String, String> {
+pub(crate) fn identity(spec: &KafkaClusterSpec) -> BTreeMap<String, String> {
     let for_bucket = spec.object_storage.iter().flat_map(|own| own.service_account_annotations.clone());
     for_bucket.chain(spec.service_account_annotations.clone()).collect()
 }
 
 /// Adds the pod labels and annotations for workload identity. Clouds inject the identity at pod creation, so
 /// a change must restart the pods.
-pub fn add_workload_identity(
+pub(crate) fn add_workload_identity(
     spec: &KafkaClusterSpec,
     labels: &mut BTreeMap<String, String>,
     annotations: &mut BTreeMap<String, String>,
@@ -94,7 +94,7 @@ pub fn add_workload_identity(
 }
 
 /// Builds the `ObjectStorage` condition from the [`bucket_report`] in each broker's Lease.
-pub fn condition(cluster: &KafkaCluster, reported: &BTreeMap<i32, String>) -> Option<Condition> {
+pub(crate) fn condition(cluster: &KafkaCluster, reported: &BTreeMap<i32, String>) -> Option<Condition> {
     // The cluster may have no bucket (`spec.objectStorage`). It then has this condition only while a broker
     // reports that it needs one.
     let url = || cluster.spec.object_storage.as_ref().map(|storage| &storage.url);

@@ -14,7 +14,7 @@ use crate::error::Error;
 
 /// The reason why a broker is not running.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PodFailure {
+pub(crate) struct PodFailure {
     /// Whether the API server rejects the pod.
     pub is_refusal: bool,
     /// The pod's name and the cause.
@@ -22,7 +22,7 @@ pub struct PodFailure {
 }
 
 /// Returns the first reason that Kubernetes gives for a broker pod not running. `pods` are the existing pods.
-pub async fn find(
+pub(crate) async fn find(
     context: &Context,
     cluster: &ResolvedCluster,
     pods: &[Pod],

@@ -16,7 +16,7 @@ use super::{quantity, volumes};
 
 /// A group of identically configured brokers: an entry of `spec.pools`, or the default pool.
 #[derive(Clone, Debug)]
-pub struct Pool {
+pub(crate) struct Pool {
     /// Name of the pool. None for the default pool, which has the brokers of `spec.brokers`.
     pub name: Option<String>,
     /// Name of the pool's StatefulSet.
@@ -39,7 +39,7 @@ pub struct Pool {
 
 /// All StatefulSets of a cluster.
 #[derive(Clone, Debug)]
-pub struct Pools {
+pub(crate) struct Pools {
     /// The pools in the spec.
     pub wanted: Vec<Pool>,
     /// StatefulSets that were removed from the spec. They stay unchanged until their partitions have moved.
@@ -53,7 +53,7 @@ pub struct Pools {
 ///
 /// # Errors
 /// The first problem found in a pool.
-pub fn resolve(
+pub(crate) fn resolve(
     name: &str,
     spec: &KafkaClusterSpec,
     live: &StatefulSets,
@@ -140,7 +140,7 @@ fn pool_from_spec(
 }
 
 /// Returns `spec.pod`, overridden by each field that the pool sets.
-pub fn pod_options(spec: &KafkaClusterSpec, pool: Option<&cluster::Pool>) -> PodOptions {
+pub(crate) fn pod_options(spec: &KafkaClusterSpec, pool: Option<&cluster::Pool>) -> PodOptions {
     let overlay = |pool: &cluster::Pool| {
         let mut all = serde_json::to_value(&spec.pod).ok()?;
         let Value::Object(own) = serde_json::to_value(&pool.pod).ok()? else { return None };

@@ -2,7 +2,7 @@
 
 /// Parses a quantity such as `10Gi`, `1.5Ti`, `500M` or `1e9` into bytes, rounded up. Returns None if it is
 /// invalid.
-pub fn bytes(text: &str) -> Option<u128> {
+pub(crate) fn bytes(text: &str) -> Option<u128> {
     let end =
         text.find(|character: char| !character.is_ascii_digit() && character != '.').unwrap_or(text.len());
     let (number, suffix) = text.split_at_checked(end)?;

@@ -30,7 +30,7 @@ use crate::state::Handle;
 
 /// The state of the replacement of a broker's volumes, for the status.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Replacement {
+pub(crate) struct Replacement {
     /// The replacement in progress.
     pub replacing: Option<Replacing>,
     /// The condition's reason and message. None if no replacement is requested.
@@ -41,7 +41,7 @@ impl Replacement {
     /// Returns the volume replacement as stored in the KafkaCluster's status. Use this if the current
     /// reconcile cannot advance the replacement. A pending replacement is then reported as blocked, with the
     /// message `why`.
-    pub fn before(cluster: &KafkaCluster, why: &str) -> Self {
+    pub(crate) fn before(cluster: &KafkaCluster, why: &str) -> Self {
         let is_lost = stored_replacement(cluster).is_some_and(|known| known.lost_node.is_some());
         let requested = is_lost || cluster.annotations().contains_key(names::REPLACE_BROKERS);
         Self {
@@ -51,12 +51,12 @@ impl Replacement {
     }
 
     /// Returns whether a replacement is pending, which requires polling.
-    pub fn in_progress(&self) -> bool {
+    pub(crate) fn in_progress(&self) -> bool {
         self.progress.is_some()
     }
 
     /// Returns the `BrokersReplaced` condition.
-    pub fn condition(&self, cluster: &KafkaCluster) -> Option<Condition> {
+    pub(crate) fn condition(&self, cluster: &KafkaCluster) -> Option<Condition> {
         let (reason, message) = self.progress.clone()?;
         Some(status::condition(cluster, BROKERS_REPLACED, "False", reason, message))
     }
@@ -72,7 +72,7 @@ fn stored_replacement(cluster: &KafkaCluster) -> Option<Replacing> {
 
 /// Advances the replacement of a broker's volumes by one step. `lost` lists the ID and node name of each
 /// broker whose volumes were on a lost node.
-pub async fn step(
+pub(crate) async fn step(
     handle: &Handle,
     context: &Context,
     resolved: &ResolvedCluster,

@@ -27,14 +27,14 @@ use crate::context::Context;
 use crate::error::Error;
 use crate::state::Handle;
 
-pub use probation::find_new_pod;
+pub(crate) use probation::find_new_pod;
 
 /// Time without progress after which a rolling restart counts as stuck.
 const STALLED_ROLL_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 
 /// The state of a rolling restart.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct RollStatus {
+pub(crate) struct RollStatus {
     /// Progress message. None if all brokers are up to date.
     pub progress: Option<String>,
     /// Whether a broker is restarting now, so that no other broker may be taken down.
@@ -42,11 +42,11 @@ pub struct RollStatus {
 }
 
 /// What a rolling restart is waiting for, and since when.
-pub type Waiting = Option<(String, Instant)>;
+pub(crate) type Waiting = Option<(String, Instant)>;
 
 /// Returns which brokers may be evicted. During a rolling restart, no ready broker may be evicted unless the
 /// restart is suspended.
-pub fn evictable(observed: &Observed, is_suspended: bool) -> Evictable {
+pub(crate) fn evictable(observed: &Observed, is_suspended: bool) -> Evictable {
     if observed.sets.have_old_pods() && !is_suspended {
         observed.summary.evictable_in_roll
     } else {
@@ -56,7 +56,7 @@ pub fn evictable(observed: &Observed, is_suspended: bool) -> Evictable {
 
 /// Advances the rolling restart by one step. `to_restart` maps broker ids to times: such a broker is also
 /// restarted if its pod was created before that time.
-pub async fn step(
+pub(crate) async fn step(
     handle: &Handle,
     context: &Context,
     observed: &Observed,
@@ -163,7 +163,7 @@ fn is_evicting(handle: &Handle, resolved: &ResolvedCluster) -> bool {
 /// Removes `updateStrategy.rollingUpdate` from a StatefulSet, because the API server rejects that field if
 /// the strategy is `OnDelete`. Uses a merge patch, because omitting the field from a server-side apply does
 /// not remove it if another field manager has set it.
-pub async fn clear_partition(api: &Api<DynamicObject>, live: &DynamicObject) -> Result<(), Error> {
+pub(crate) async fn clear_partition(api: &Api<DynamicObject>, live: &DynamicObject) -> Result<(), Error> {
     if live.data.pointer("/spec/updateStrategy/rollingUpdate").is_none() {
         return Ok(());
     }

@@ -14,11 +14,11 @@ use super::upgrade::Images;
 use super::validate::ResolvedCluster;
 
 /// Name of the ConfigMap annotation that records what the pods were created with.
-pub const RECORD: &str = "milena.dev/pods";
+pub(crate) const RECORD: &str = "milena.dev/pods";
 
 /// The image, config and templates of a cluster's pods.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Record {
+pub(crate) struct Record {
     /// The current and the previous image.
     pub images: Images,
     /// The broker config as a properties file.
@@ -38,7 +38,7 @@ impl Record {
     ///
     /// # Errors
     /// Fails if a template cannot be serialized.
-    pub fn read(
+    pub(crate) fn read(
         cluster: &ResolvedCluster,
         config_map: Option<&DynamicObject>,
         live: &StatefulSets,

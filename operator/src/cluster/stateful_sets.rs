@@ -20,7 +20,7 @@ use crate::error::Error;
 use crate::state::OwnedName;
 
 /// The plural resource name of StatefulSets, which identifies them in the cache of a cluster's objects.
-pub const STATEFUL_SETS: &str = "statefulsets";
+pub(crate) const STATEFUL_SETS: &str = "statefulsets";
 /// Pod label with the StatefulSet revision that created the pod.
 const REVISION: &str = "controller-revision-hash";
 /// Time by which a pod may overrun its deletion deadline before its Kubernetes node counts as lost. Clock
@@ -30,54 +30,54 @@ const POD_END_TIMEOUT: SignedDuration = SignedDuration::from_secs(60);
 
 /// The StatefulSets of one cluster, by name.
 #[derive(Clone, Debug, Default)]
-pub struct StatefulSets(BTreeMap<String, Arc<DynamicObject>>);
+pub(crate) struct StatefulSets(BTreeMap<String, Arc<DynamicObject>>);
 
 impl StatefulSets {
     /// Selects the StatefulSets from a cluster's objects.
-    pub fn among(owned: &BTreeMap<OwnedName, Arc<DynamicObject>>) -> Self {
+    pub(crate) fn among(owned: &BTreeMap<OwnedName, Arc<DynamicObject>>) -> Self {
         let sets = owned.iter().filter(|((plural, _), _)| plural == STATEFUL_SETS);
         Self(sets.map(|((_, name), set)| (name.clone(), Arc::clone(set))).collect())
     }
 
     /// Returns the StatefulSet with this name.
-    pub fn get(&self, name: &str) -> Option<&DynamicObject> {
+    pub(crate) fn get(&self, name: &str) -> Option<&DynamicObject> {
         self.0.get(name).map(Arc::as_ref)
     }
 
     /// Iterates over the StatefulSets and their names.
-    pub fn iter(&self) -> impl Iterator<Item = (&str, &DynamicObject)> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&str, &DynamicObject)> {
         self.0.iter().map(|(name, set)| (name.as_str(), set.as_ref()))
     }
 
     /// Returns the sum of a status field, such as `readyReplicas`.
-    pub fn total(&self, field: &str) -> i32 {
+    pub(crate) fn total(&self, field: &str) -> i32 {
         self.iter().fold(0, |sum, (_, set)| sum.saturating_add(number(set, &format!("/status/{field}"))))
     }
 
     /// Returns whether there is at least one StatefulSet, and each status reflects the current generation.
-    pub fn are_observed(&self) -> bool {
+    pub(crate) fn are_observed(&self) -> bool {
         !self.0.is_empty() && self.iter().all(|(_, set)| is_observed(set))
     }
 
     /// Returns whether any pod belongs to an earlier revision of its StatefulSet.
-    pub fn have_old_pods(&self) -> bool {
+    pub(crate) fn have_old_pods(&self) -> bool {
         self.total("updatedReplicas") < self.total("replicas")
     }
 
     /// Returns whether all desired pods are ready.
-    pub fn are_ready(&self) -> bool {
+    pub(crate) fn are_ready(&self) -> bool {
         let is_ready = |set| number(set, "/status/readyReplicas") >= number(set, "/spec/replicas");
         self.iter().all(|(_, set)| is_ready(set))
     }
 
     /// Returns the names of all desired pods, by broker id.
-    pub fn pod_names(&self) -> BTreeMap<i32, String> {
+    pub(crate) fn pod_names(&self) -> BTreeMap<i32, String> {
         self.iter().flat_map(|(name, set)| ids(set).map(move |id| (id, names::pod(name, id)))).collect()
     }
 
     /// Summarizes, for each broker pod in `found`, its readiness and whether it has the current pod template.
     /// The controller uses the result to choose the next broker to restart.
-    pub fn read_pods(&self, found: &[Pod], now: Timestamp) -> Pods {
+    pub(crate) fn read_pods(&self, found: &[Pod], now: Timestamp) -> Pods {
         let found: BTreeMap<String, &Pod> = found.iter().map(|pod| (pod.name_any(), pod)).collect();
         let mut by_broker = BTreeMap::new();
         for (name, set) in self.iter() {
@@ -96,31 +96,31 @@ impl StatefulSets {
 }
 
 /// Returns the ids of a StatefulSet's brokers.
-pub fn ids(set: &DynamicObject) -> Range<i32> {
+pub(crate) fn ids(set: &DynamicObject) -> Range<i32> {
     let first = number(set, "/spec/ordinals/start");
     first..first.saturating_add(number(set, "/spec/replicas"))
 }
 
 /// Returns whether the StatefulSet controller has observed the current generation.
-pub fn is_observed(set: &DynamicObject) -> bool {
+pub(crate) fn is_observed(set: &DynamicObject) -> bool {
     set.data.pointer("/status/observedGeneration").and_then(Value::as_i64)
         >= set.metadata.generation.or(Some(1))
 }
 
 /// Returns the number at a JSON pointer. Kubernetes omits fields that are 0.
-pub fn number(set: &DynamicObject, pointer: &str) -> i32 {
+pub(crate) fn number(set: &DynamicObject, pointer: &str) -> i32 {
     let number = set.data.pointer(pointer).and_then(Value::as_i64);
     number.and_then(|number| i32::try_from(number).ok()).unwrap_or(0)
 }
 
 /// Lists the brokers' pods, bypassing the cache so that no terminating pod is missed.
-pub async fn list_pods(context: &Context, namespace: &str, cluster: &str) -> Result<Vec<Pod>, Error> {
+pub(crate) async fn list_pods(context: &Context, namespace: &str, cluster: &str) -> Result<Vec<Pod>, Error> {
     let api: Api<Pod> = Api::namespaced(context.client.clone(), namespace);
     Ok(with_timeout(api.list(&build::list_params(cluster))).await?.items)
 }
 
 /// Returns whether the pod is ready and not terminating.
-pub fn is_ready(pod: &Pod) -> bool {
+pub(crate) fn is_ready(pod: &Pod) -> bool {
     let mut conditions = pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
     pod.metadata.deletion_timestamp.is_none()
         && conditions.any(|condition| condition.type_ == "Ready" && condition.status == "True")

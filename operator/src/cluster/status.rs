@@ -37,7 +37,7 @@ use crate::state::{Handle, State, Summary, summarize};
 
 /// A status condition that is listed only while its status is `False`, and omitted otherwise.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct FalseCondition {
+pub(crate) struct FalseCondition {
     /// Condition type.
     pub type_: &'static str,
     /// Condition reason.
@@ -48,7 +48,7 @@ pub struct FalseCondition {
 
 /// The results of one reconcile.
 #[derive(Default)]
-pub struct ReconcileResult {
+pub(crate) struct ReconcileResult {
     /// The cluster whose StatefulSets this reconcile brought up to date. If None, the status fields that are
     /// derived from it keep their previous values.
     pub built: Option<ResolvedCluster>,
@@ -74,14 +74,14 @@ pub struct ReconcileResult {
 
 impl ReconcileResult {
     /// Requests another reconcile after at most `delay`.
-    pub fn check_again_in(&mut self, delay: Option<Duration>) {
+    pub(crate) fn check_again_in(&mut self, delay: Option<Duration>) {
         self.next_check = self.next_check.into_iter().chain(delay).min();
     }
 }
 
 /// The subjects of the last Events, so that they are not published again.
 #[derive(Default)]
-pub struct LastEvents {
+pub(crate) struct LastEvents {
     /// The reason of the `Ready` condition.
     reason: Option<Reason>,
     pod_failure: Option<PodFailure>,
@@ -102,7 +102,7 @@ struct Readiness {
 /// `acted_on` is the KafkaCluster as this reconcile saw it. If its spec has changed since, nothing is
 /// written, because the status would wrongly claim that the new spec is applied. The next reconcile writes
 /// the status.
-pub async fn report(
+pub(crate) async fn report(
     handle: &Handle,
     context: &Context,
     acted_on: &KafkaCluster,

@@ -29,7 +29,7 @@ use crate::{accepted, cluster_identity};
 /// Time after which the operator diagnoses missing or unready pods.
 const POD_START_TIMEOUT: Duration = Duration::from_secs(5);
 
-pub const BUDGETS: &str = "poddisruptionbudgets";
+pub(crate) const BUDGETS: &str = "poddisruptionbudgets";
 const CONFIG_MAPS: &str = "configmaps";
 const ENDPOINT_SLICES: &str = "endpointslices";
 const SERVICES: &str = "services";
@@ -45,7 +45,7 @@ enum Rollout {
 }
 
 /// The steps of one reconcile.
-pub struct Steps<'a> {
+pub(crate) struct Steps<'a> {
     pub handle: &'a Handle,
     pub context: &'a Context,
     pub observed: &'a Observed,
@@ -55,7 +55,7 @@ pub struct Steps<'a> {
 
 impl Steps<'_> {
     /// Runs the steps that the cluster's state allows.
-    pub async fn run(mut self) {
+    pub(crate) async fn run(mut self) {
         let Self { context, observed, .. } = self;
         let is_paused = is_paused(&observed.cluster);
         let why = match is_paused {

@@ -25,21 +25,21 @@ use crate::hash::fnv1a;
 /// The pod template revision of the 0.1.0 releases, which spreads brokers across zones.
 const FIRST_REVISION: u8 = 1;
 /// The pod template revision that also spreads brokers across nodes.
-pub const NODE_SPREAD_REVISION: u8 = 2;
+pub(crate) const NODE_SPREAD_REVISION: u8 = 2;
 /// The pod template revision that adds resource requests, the image annotation and the operator's pull
 /// Secrets, and omits the fixed user id on OpenShift.
-pub const RESOURCE_REQUESTS_REVISION: u8 = 3;
+pub(crate) const RESOURCE_REQUESTS_REVISION: u8 = 3;
 /// The pod template revision that names the default container for `kubectl logs` and `kubectl exec`.
-pub const DEFAULT_CONTAINER_REVISION: u8 = 4;
+pub(crate) const DEFAULT_CONTAINER_REVISION: u8 = 4;
 /// The pod template revision that does not pull images under `milena.dev/` by default.
-pub const LOCAL_IMAGE_REVISION: u8 = 5;
+pub(crate) const LOCAL_IMAGE_REVISION: u8 = 5;
 /// The pod template revision for new pods.
 const NEWEST: u8 = LOCAL_IMAGE_REVISION;
 
 /// The inputs of a pod template other than the KafkaCluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub struct TemplateInputs {
+pub(crate) struct TemplateInputs {
     /// The template revision.
     #[serde(rename = "edition")]
     pub revision: u8,
@@ -51,28 +51,28 @@ pub struct TemplateInputs {
 impl TemplateInputs {
     /// Returns the inputs for a new pod template: the newest revision, and the entries of `config` that only
     /// take effect on a restart.
-    pub fn newest(config: &Config) -> Self {
+    pub(crate) fn newest(config: &Config) -> Self {
         Self { revision: NEWEST, restart_settings: build::restart_settings(&build::properties(config)) }
     }
 }
 
 /// A pod template that was applied.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Template {
+pub(crate) struct Template {
     #[serde(flatten)]
     basis: TemplateInputs,
     hash: String,
 }
 
 /// Templates by StatefulSet name.
-pub type Templates = BTreeMap<String, Template>;
+pub(crate) type Templates = BTreeMap<String, Template>;
 
 /// Chooses the pod template revision of each pool. A pool keeps its revision if that avoids restarting its
 /// pods, and otherwise gets the newest revision. Records the chosen templates for the next reconcile.
 ///
 /// # Errors
 /// Fails if a template cannot be serialized.
-pub fn choose(
+pub(crate) fn choose(
     cluster: &mut ResolvedCluster,
     before: &Record,
     live: &StatefulSets,
@@ -138,7 +138,7 @@ fn unchanged_inputs(
 ///
 /// # Errors
 /// Fails if a template cannot be serialized.
-pub fn derive_templates(
+pub(crate) fn derive_templates(
     cluster: &ResolvedCluster,
     live: &StatefulSets,
 ) -> Result<Templates, serde_json::Error> {
@@ -153,7 +153,7 @@ pub fn derive_templates(
 }
 
 /// Infers the pod template revision of a StatefulSet from the fields that each revision added.
-pub fn template_inputs_of(set: &DynamicObject) -> Option<TemplateInputs> {
+pub(crate) fn template_inputs_of(set: &DynamicObject) -> Option<TemplateInputs> {
     let template = set.data.pointer("/spec/template")?;
     let annotations = template.pointer("/metadata/annotations")?;
     let spread = template.pointer("/spec/topologySpreadConstraints").and_then(Value::as_array);
@@ -173,7 +173,7 @@ pub fn template_inputs_of(set: &DynamicObject) -> Option<TemplateInputs> {
 }
 
 /// Returns the broker image of a StatefulSet.
-pub fn image_of(set: &DynamicObject) -> Option<&str> {
+pub(crate) fn image_of(set: &DynamicObject) -> Option<&str> {
     broker_field(set, "image")
 }
 

@@ -44,7 +44,7 @@ fn validate_new(cluster: &KafkaCluster) -> Result<ResolvedCluster, Invalid> {
     validate(cluster, &defaults(), &StatefulSets::default(), &BTreeSet::new())
 }
 
-pub fn resolved(spec: Value) -> ResolvedCluster {
+pub(crate) fn resolved(spec: Value) -> ResolvedCluster {
     validate_new(&cluster(spec)).unwrap()
 }
 

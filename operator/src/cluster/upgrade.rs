@@ -24,8 +24,8 @@ use crate::upgrade_slots::UpgradeSlot;
 
 use decide::{BrokerCounts, Progress, UpgradeTarget};
 
-pub use decide::Images;
-pub use windows::Windows;
+pub(crate) use decide::Images;
+pub(crate) use windows::Windows;
 
 /// Polling interval outside the maintenance windows.
 const WINDOW_CHECK_INTERVAL: Duration = Duration::from_secs(30);
@@ -33,7 +33,7 @@ const WINDOW_CHECK_INTERVAL: Duration = Duration::from_secs(30);
 /// Upgrade state that is kept in memory between reconciles. An operator restart loses it, which restarts the
 /// timeout for the first upgraded broker to get in sync.
 #[derive(Default)]
-pub struct UpgradeState {
+pub(crate) struct UpgradeState {
     slot: Option<UpgradeSlot>,
     /// When the operator started waiting for a broker with the new image to get in sync. `None` if it is not
     /// waiting.
@@ -42,7 +42,7 @@ pub struct UpgradeState {
 
 /// The state of an upgrade.
 #[derive(Debug, Default)]
-pub struct Outcome {
+pub(crate) struct Outcome {
     /// The `Upgraded` condition.
     pub note: Option<FalseCondition>,
     /// Whether the upgrade has started but is suspended, so that no further broker may restart.
@@ -53,7 +53,7 @@ pub struct Outcome {
 
 /// Advances the upgrade: chooses the broker image that the pod templates must use now, and stores it in
 /// `cluster.record`.
-pub async fn step(
+pub(crate) async fn step(
     context: &Context,
     observed: &Observed,
     cluster: &mut ResolvedCluster,

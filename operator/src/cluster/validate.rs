@@ -22,11 +22,11 @@ use crate::ownership::Owner;
 
 /// Maximum name length of a KafkaCluster or StatefulSet. The StatefulSet controller puts the name and a
 /// 10-character hash into a pod label, and label values have at most 63 characters.
-pub const MAX_NAME: usize = 52;
+pub(crate) const MAX_NAME: usize = 52;
 
 /// A validated KafkaCluster with resolved defaults.
 #[derive(Clone, Debug)]
-pub struct ResolvedCluster {
+pub(crate) struct ResolvedCluster {
     /// Name of the cluster, and prefix of the names of all its objects.
     pub name: String,
     /// Namespace of the cluster.
@@ -65,7 +65,7 @@ pub struct ResolvedCluster {
 /// Why a KafkaCluster cannot be built.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
-pub struct Invalid {
+pub(crate) struct Invalid {
     /// Condition reason.
     pub reason: Reason,
     /// A description of the problem and how to fix it.
@@ -78,7 +78,7 @@ impl Invalid {
     }
 
     /// Returns an error for an invalid spec field.
-    pub fn spec(message: String) -> Self {
+    pub(crate) fn spec(message: String) -> Self {
         Self::new(Reason::InvalidSpec, message)
     }
 }
@@ -86,7 +86,7 @@ impl Invalid {
 impl ResolvedCluster {
     /// Returns the namespace, name and owner reference of the KafkaCluster, for creating Secrets that it
     /// owns.
-    pub fn owner(&self) -> Owner {
+    pub(crate) fn owner(&self) -> Owner {
         Owner {
             namespace: self.namespace.clone(),
             cluster: self.name.clone(),
@@ -95,29 +95,29 @@ impl ResolvedCluster {
     }
 
     /// Returns the ids of the brokers to run.
-    pub fn brokers(&self) -> impl Iterator<Item = i32> {
+    pub(crate) fn brokers(&self) -> impl Iterator<Item = i32> {
         self.pools.pods.keys().copied()
     }
 
     /// Returns the image for new pods.
-    pub fn image(&self) -> &str {
+    pub(crate) fn image(&self) -> &str {
         &self.record.images.current
     }
 
     /// Returns the listeners for clients inside the Kubernetes cluster.
-    pub fn internal_listeners(&self) -> impl Iterator<Item = &Listener> {
+    pub(crate) fn internal_listeners(&self) -> impl Iterator<Item = &Listener> {
         self.spec.listeners.iter().flatten().filter(|listener| listener.kind == ListenerType::Internal)
     }
 
     /// Returns the listeners that have external Services of their own.
-    pub fn external_listeners(&self) -> impl Iterator<Item = &Listener> {
+    pub(crate) fn external_listeners(&self) -> impl Iterator<Item = &Listener> {
         let listeners = self.spec.listeners.iter().flatten();
         listeners
             .filter(|listener| matches!(listener.kind, ListenerType::NodePort | ListenerType::LoadBalancer))
     }
 
     /// Returns whether a broker that was removed from the spec must keep running.
-    pub fn scale_down_blocked(&self) -> bool {
+    pub(crate) fn scale_down_blocked(&self) -> bool {
         let wanted = self.spec.broker_ids();
         self.brokers().any(|id| !wanted.contains(&id))
     }
@@ -128,7 +128,7 @@ impl ResolvedCluster {
 ///
 /// # Errors
 /// The first problem found.
-pub fn validate(
+pub(crate) fn validate(
     cluster: &KafkaCluster,
     defaults: &Defaults,
     live: &StatefulSets,
@@ -153,7 +153,7 @@ pub fn validate(
 
 /// Validates everything except the configs, and resolves all defaults. That is enough for an accepted spec,
 /// because brokers ignore invalid config entries.
-pub fn resolve(
+pub(crate) fn resolve(
     cluster: &KafkaCluster,
     defaults: &Defaults,
     live: &StatefulSets,

@@ -32,18 +32,18 @@ use claims::{ClaimTemplate, PoolClaims};
 /// Maximum age of the cached PVCs.
 const CLAIMS_MAX_AGE: Duration = Duration::from_secs(600);
 /// Interval between checks whether a policy still forbids the deletion of a StatefulSet.
-pub const REPLACEMENT_RETRY_DELAY: Duration = Duration::from_secs(20);
+pub(crate) const REPLACEMENT_RETRY_DELAY: Duration = Duration::from_secs(20);
 const SIZE: &str = "/spec/resources/requests/storage";
 const TEMPLATES: &str = "/spec/volumeClaimTemplates";
 
 /// A cluster's PVCs as last listed, with the KafkaCluster's generation and the time of the list. The operator
 /// does not watch PVCs, so it reuses this list while no change is in progress.
 #[derive(Default)]
-pub struct ClaimCache(Option<(Option<i64>, Instant, Vec<PersistentVolumeClaim>)>);
+pub(crate) struct ClaimCache(Option<(Option<i64>, Instant, Vec<PersistentVolumeClaim>)>);
 
 /// The progress and problems of applying storage changes to a cluster's PVCs.
 #[derive(Debug, Default)]
-pub struct Outcome {
+pub(crate) struct Outcome {
     /// Why the volumes cannot be expanded.
     pub refused: Option<Invalid>,
     /// The conditions that report unapplied or unfinished storage changes.
@@ -58,7 +58,7 @@ pub struct Outcome {
 
 /// Resizes PVCs, and sets each pool's storage to the size and class that its volume claim templates must
 /// have.
-pub async fn step(
+pub(crate) async fn step(
     context: &Context,
     observed: &Observed,
     cluster: &mut ResolvedCluster,
@@ -125,7 +125,10 @@ pub async fn step(
 }
 
 /// Lists the PVCs of the cluster's brokers.
-pub async fn list(context: &Context, cluster: &ResolvedCluster) -> Result<Vec<PersistentVolumeClaim>, Error> {
+pub(crate) async fn list(
+    context: &Context,
+    cluster: &ResolvedCluster,
+) -> Result<Vec<PersistentVolumeClaim>, Error> {
     let api: Api<PersistentVolumeClaim> = Api::namespaced(context.client.clone(), &cluster.namespace);
     Ok(with_timeout(api.list(&build::list_params(&cluster.name))).await?.items)
 }
@@ -176,14 +179,14 @@ fn describe_extra_volumes(spec: &milena_crds::KafkaClusterSpec, pool: &Pool) -> 
 }
 
 /// Returns whether two objects are StatefulSets with different claim templates.
-pub fn have_different_templates(desired: &DynamicObject, live: &DynamicObject) -> bool {
+pub(crate) fn have_different_templates(desired: &DynamicObject, live: &DynamicObject) -> bool {
     first_template(desired).zip(first_template(live)).is_some_and(|(wanted, has)| {
         (wanted.bytes(), &wanted.class, count(desired)) != (has.bytes(), &has.class, count(live))
     })
 }
 
 /// Sets the size in the claim templates of `desired` to the size that the `live` StatefulSet has.
-pub fn keep_template_size(desired: &mut DynamicObject, live: &DynamicObject) {
+pub(crate) fn keep_template_size(desired: &mut DynamicObject, live: &DynamicObject) {
     let Some(template) = first_template(live) else { return };
     let templates = desired.data.pointer_mut(TEMPLATES).and_then(Value::as_array_mut);
     for size in templates.into_iter().flatten().filter_map(|claim| claim.pointer_mut(SIZE)) {
@@ -192,7 +195,7 @@ pub fn keep_template_size(desired: &mut DynamicObject, live: &DynamicObject) {
 }
 
 /// Asks the API server whether [`delete_for_replacement`] may delete a StatefulSet.
-pub async fn dry_run_deletion(context: &Context, live: &DynamicObject) -> Result<(), Error> {
+pub(crate) async fn dry_run_deletion(context: &Context, live: &DynamicObject) -> Result<(), Error> {
     let api: Api<StatefulSet> =
         Api::namespaced(context.client.clone(), &live.namespace().unwrap_or_default());
     match with_timeout(api.delete(&live.name_any(), &DeleteParams::orphan().dry_run())).await {
@@ -206,7 +209,7 @@ pub async fn dry_run_deletion(context: &Context, live: &DynamicObject) -> Result
 ///
 /// # Errors
 /// [`Error::Conflict`] while the deletion is in progress.
-pub async fn delete_for_replacement(
+pub(crate) async fn delete_for_replacement(
     context: &Context,
     cluster: &ResolvedCluster,
     desired: &DynamicObject,
@@ -275,7 +278,7 @@ async fn delete_unbound_claims(
 }
 
 /// Returns the PVCs of a pod's log volumes.
-pub fn of_pod<'a>(
+pub(crate) fn of_pod<'a>(
     all: &'a [PersistentVolumeClaim],
     pod: &str,
 ) -> impl Iterator<Item = &'a PersistentVolumeClaim> {
@@ -297,7 +300,7 @@ fn patch_params() -> PatchParams {
 }
 
 /// Returns the number of volumes per pod of a StatefulSet.
-pub fn count(set: &DynamicObject) -> i32 {
+pub(crate) fn count(set: &DynamicObject) -> i32 {
     let templates = set.data.pointer(TEMPLATES).and_then(Value::as_array);
     templates.and_then(|all| i32::try_from(all.len()).ok()).unwrap_or(0)
 }

@@ -15,14 +15,14 @@ use super::references::Settings;
 use crate::watch::ObjectName;
 
 /// Name of the file with the CA certificates for verifying brokers.
-pub const AUTHORITIES_FILE: &str = "ca.crt";
+pub(crate) const AUTHORITIES_FILE: &str = "ca.crt";
 /// Directory and URL of the workers' ServiceAccount token.
-pub const TOKEN_FOLDER: &str = "/mnt/milena/token";
-pub const TOKEN_URL: &str = "file:///mnt/milena/token/token";
+pub(crate) const TOKEN_FOLDER: &str = "/mnt/milena/token";
+pub(crate) const TOKEN_URL: &str = "file:///mnt/milena/token/token";
 
 /// What workers need to connect to brokers.
 #[derive(Clone, Debug, Default)]
-pub struct Access {
+pub(crate) struct Access {
     /// Kafka client config, including `bootstrap.servers`.
     pub settings: Settings,
     /// The content of [`AUTHORITIES_FILE`].
@@ -34,7 +34,7 @@ pub struct Access {
 }
 
 /// Returns the namespace and name of the KafkaCluster, if the spec refers to one.
-pub fn cluster_name(connect: &KafkaConnect) -> Option<ObjectName> {
+pub(crate) fn cluster_name(connect: &KafkaConnect) -> Option<ObjectName> {
     let name = connect.spec.cluster.as_deref()?;
     Some(match name.split_once('/') {
         Some((namespace, name)) => (namespace.to_owned(), name.to_owned()),
@@ -46,7 +46,7 @@ pub fn cluster_name(connect: &KafkaConnect) -> Option<ObjectName> {
 ///
 /// # Errors
 /// Fails if no listener is suitable, or if it has no address yet.
-pub fn choose(
+pub(crate) fn choose(
     connect: &KafkaConnect,
     cluster: &KafkaCluster,
     user: Option<&KafkaUser>,

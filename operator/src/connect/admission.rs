@@ -14,7 +14,7 @@ use crate::hash::fnv1a;
 use crate::watch::name_of;
 
 /// Returns whether the `requested` spec removes a network peer or an ACL that is still in effect.
-pub fn has_waiting_revocation(effective: &KafkaConnectSpec, requested: &KafkaConnectSpec) -> bool {
+pub(crate) fn has_waiting_revocation(effective: &KafkaConnectSpec, requested: &KafkaConnectSpec) -> bool {
     let keeps_acls = requested.acls.as_ref().is_none_or(|wanted| {
         effective.acls.as_ref().is_some_and(|acls| acls.iter().all(|acl| wanted.contains(acl)))
     });
@@ -23,7 +23,7 @@ pub fn has_waiting_revocation(effective: &KafkaConnectSpec, requested: &KafkaCon
 }
 
 /// The inputs of a review other than the specs.
-pub struct Review<'a> {
+pub(crate) struct Review<'a> {
     pub shared: &'a Shared,
     pub context: &'a Context,
     pub assigns_users: bool,
@@ -32,7 +32,7 @@ pub struct Review<'a> {
 impl Review<'_> {
     /// Validates the `requested` spec, and dry-runs the objects in which it differs from the `accepted` spec.
     /// Returns whether it is acceptable, and adds the reasons to `failures` if not.
-    pub async fn run(
+    pub(crate) async fn run(
         &self,
         requested: &KafkaConnect,
         accepted: Option<&KafkaConnect>,

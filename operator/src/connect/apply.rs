@@ -18,14 +18,14 @@ use crate::error::Error;
 /// Applies a KafkaConnect's objects. It remembers the hashes of the last apply for each kind, so that it can
 /// skip unchanged objects.
 #[derive(Default)]
-pub struct Applier(HashMap<String, Applied>);
+pub(crate) struct Applier(HashMap<String, Applied>);
 
 impl Applier {
     /// Applies an object if necessary, and returns the live object.
     ///
     /// # Errors
     /// Returns [`Error::Refused`] if the API server rejects it, or if a foreign object has the same name.
-    pub async fn apply(
+    pub(crate) async fn apply(
         &mut self,
         context: &Context,
         desired: &DesiredObject,
@@ -54,7 +54,7 @@ impl Applier {
 }
 
 /// Asks the API server whether [`Applier::apply`] would succeed.
-pub async fn dry_run(context: &Context, desired: &DesiredObject) -> Result<(), Error> {
+pub(crate) async fn dry_run(context: &Context, desired: &DesiredObject) -> Result<(), Error> {
     let (object, live) = (&desired.object, find(context, desired).await?);
     if diff::decide(object, diff::hash(object), live.as_ref(), None).is_some() {
         let parameters = PatchParams::apply(MANAGER).force().dry_run();
@@ -65,7 +65,7 @@ pub async fn dry_run(context: &Context, desired: &DesiredObject) -> Result<(), E
 }
 
 /// Returns the existing object, or [`Error::Refused`] if it belongs to someone else.
-pub async fn find(context: &Context, desired: &DesiredObject) -> Result<Option<DynamicObject>, Error> {
+pub(crate) async fn find(context: &Context, desired: &DesiredObject) -> Result<Option<DynamicObject>, Error> {
     let live = with_timeout(api_of(context, desired).get_opt(&desired.object.name_any())).await?;
     if live.as_ref().is_some_and(|live| !is_ours(live, desired)) {
         return Err(Error::Refused(format!(
@@ -78,12 +78,12 @@ pub async fn find(context: &Context, desired: &DesiredObject) -> Result<Option<D
 }
 
 /// Returns an object's kind and name, for messages.
-pub fn title(desired: &DesiredObject) -> String {
+pub(crate) fn title(desired: &DesiredObject) -> String {
     format!("{} {}", desired.resource.kind, desired.object.name_any())
 }
 
 /// Deletes the object with this kind and name if it belongs to this KafkaConnect.
-pub async fn delete(context: &Context, unwanted: &DesiredObject) -> Result<(), Error> {
+pub(crate) async fn delete(context: &Context, unwanted: &DesiredObject) -> Result<(), Error> {
     let (api, name) = (api_of(context, unwanted), unwanted.object.name_any());
     if let Some(live) = with_timeout(api.get_opt(&name)).await?.filter(|live| is_ours(live, unwanted)) {
         context.may_write()?;

@@ -56,7 +56,7 @@ impl<T: PartialEq> Rejection<T> {
 
 /// Reconciles one KafkaConnector. It does not handle deletion: after the KafkaConnector is deleted, the
 /// KafkaConnect's reconciler removes the connector from the workers.
-pub struct ConnectorReconciler {
+pub(crate) struct ConnectorReconciler {
     shared: Arc<Shared>,
     /// The newest version of the KafkaConnector that the running reconcile knows.
     object: Arc<KafkaConnector>,

@@ -17,7 +17,7 @@ use super::rest::{self, Failure};
 use super::status::{self, MAX_LISTED};
 
 /// A client for one connector on one worker.
-pub struct Worker<'a> {
+pub(crate) struct Worker<'a> {
     pub workers: &'a Workers,
     pub address: SocketAddr,
     /// The connector's name. A Kubernetes object name needs no escaping in a URL path.
@@ -33,7 +33,7 @@ impl Worker<'_> {
         }
     }
 
-    pub async fn observe(&self) -> Result<(Option<Settings>, Option<ConnectorStatus>), Failure> {
+    pub(crate) async fn observe(&self) -> Result<(Option<Settings>, Option<ConnectorStatus>), Failure> {
         // A connector that was created through the REST API may have null config values.
         let running: Option<BTreeMap<String, Option<String>>> = self.read("config").await?;
         let Some(running) = running else { return Ok((None, None)) };
@@ -44,7 +44,7 @@ impl Worker<'_> {
     /// Fills in the KafkaConnector's `status` from the worker's report (`seen`). Fetches the topics and
     /// offsets only if the connector has no change in progress (`is_idle`), and keeps their previous values
     /// if that fails.
-    pub async fn describe(
+    pub(crate) async fn describe(
         &self,
         seen: &ConnectorStatus,
         running: Option<&Settings>,
@@ -77,7 +77,7 @@ impl Worker<'_> {
         }
     }
 
-    pub async fn take(&self, step: &Step, wanted: Option<&Settings>) -> Result<(), Failure> {
+    pub(crate) async fn take(&self, step: &Step, wanted: Option<&Settings>) -> Result<(), Failure> {
         let of_connector = |part: &str| format!("/connectors/{}/{part}", self.name);
         let (method, path, body) = match step {
             Step::Create(ConnectorState::Running) | Step::Configure => {
@@ -105,7 +105,7 @@ impl Worker<'_> {
         rest::send(self.address, method, &path, body.as_ref()).await.map(drop)
     }
 
-    pub fn explain(&self, failure: &Failure) -> String {
+    pub(crate) fn explain(&self, failure: &Failure) -> String {
         explain_rejection(&redact(failure.message(), self.workers.secrets.as_ref()))
     }
 }
@@ -117,7 +117,7 @@ impl Worker<'_> {
 /// Each value is mounted together with a marker file that contains `0`. This function asks the worker to
 /// validate a `tasks.max` that consists of one placeholder per marker file, followed by `1`. If the worker
 /// has all the files, that resolves to a valid number such as `001`.
-pub async fn has_secrets(worker: SocketAddr, class: &str, found: &[&SecretValue]) -> Option<bool> {
+pub(crate) async fn has_secrets(worker: SocketAddr, class: &str, found: &[&SecretValue]) -> Option<bool> {
     const SETTING: &str = "tasks.max";
     let markers: String = found.iter().map(|found| placeholder(&found.marker())).collect();
     // Send only the connector class and `tasks.max`. With the full config, validation would make the worker

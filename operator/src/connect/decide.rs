@@ -15,7 +15,7 @@ use super::references::{self, SecretValue, Settings, Values};
 
 /// Config key that marks a connector as managed by a KafkaConnector; see [`owner_value`]. Connectors without it
 /// are never deleted.
-pub const OWNER_KEY: &str = "milena.object";
+pub(crate) const OWNER_KEY: &str = "milena.object";
 /// Connector config key whose value changes whenever a Secret that the connector uses changes. The config
 /// change makes Kafka Connect restart the connector.
 const SECRETS_VERSION: &str = "milena.secrets.version";
@@ -29,7 +29,7 @@ const STABLE_PERIOD: SignedDuration = SignedDuration::from_mins(2);
 /// The response to `GET /connectors/NAME/status`.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
-pub struct ConnectorStatus {
+pub(crate) struct ConnectorStatus {
     pub connector: InstanceStatus,
     pub tasks: Vec<InstanceStatus>,
     #[serde(rename = "type")]
@@ -39,7 +39,7 @@ pub struct ConnectorStatus {
 /// The status of the connector or of one task.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
-pub struct InstanceStatus {
+pub(crate) struct InstanceStatus {
     pub id: i32,
     pub state: String,
     pub worker_id: String,
@@ -47,18 +47,18 @@ pub struct InstanceStatus {
 }
 
 impl ConnectorStatus {
-    pub fn has_failed(&self) -> bool {
+    pub(crate) fn has_failed(&self) -> bool {
         self.tasks.iter().chain([&self.connector]).any(|part| part.state == "FAILED")
     }
 
     /// Returns whether the connector and all its tasks are in this state.
-    pub fn is(&self, state: ConnectorState) -> bool {
+    pub(crate) fn is(&self, state: ConnectorState) -> bool {
         self.tasks.iter().chain([&self.connector]).all(|part| part.state == state_name(state))
     }
 }
 
 /// Returns Kafka Connect's name for a state.
-pub fn state_name(state: ConnectorState) -> &'static str {
+pub(crate) fn state_name(state: ConnectorState) -> &'static str {
     match state {
         ConnectorState::Running => "RUNNING",
         ConnectorState::Paused => "PAUSED",
@@ -68,12 +68,12 @@ pub fn state_name(state: ConnectorState) -> &'static str {
 
 /// Returns the value of [`OWNER_KEY`]. It includes the connector's name, so that a copy created through the
 /// REST API does not count as managed.
-pub fn owner_value(namespace: &str, connect: &str, connector: &str) -> String {
+pub(crate) fn owner_value(namespace: &str, connect: &str, connector: &str) -> String {
     format!("{namespace}/{connect}/{connector}")
 }
 
 /// Returns the config in the spec, with Secret references unresolved.
-pub fn spec_config(connector: &KafkaConnector) -> Settings {
+pub(crate) fn spec_config(connector: &KafkaConnector) -> Settings {
     connector.spec.config.iter().map(|(name, value)| (name.clone(), value.text())).collect()
 }
 
@@ -81,7 +81,7 @@ pub fn spec_config(connector: &KafkaConnector) -> Settings {
 ///
 /// # Errors
 /// Fails if a reference is malformed or its Secret is missing.
-pub fn settings<'a>(
+pub(crate) fn settings<'a>(
     connector: &KafkaConnector,
     secrets: Option<&'a Values>,
 ) -> Result<(Settings, Vec<&'a SecretValue>), NotReady> {
@@ -105,14 +105,14 @@ pub fn settings<'a>(
 
 /// A one-time request made through an annotation.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Request {
+pub(crate) struct Request {
     pub annotation: &'static str,
     pub text: String,
     pub action: Action,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Action {
+pub(crate) enum Action {
     ResetOffsets,
     /// Changes the connector's offsets. Holds the REST request body.
     AlterOffsets(Value),
@@ -123,14 +123,14 @@ pub enum Action {
 impl Request {
     /// Returns whether the connector must be stopped first. Kafka Connect only changes the offsets of stopped
     /// connectors.
-    pub fn needs_stop(&self) -> bool {
+    pub(crate) fn needs_stop(&self) -> bool {
         matches!(self.action, Action::ResetOffsets | Action::AlterOffsets(_))
     }
 }
 
 /// Reads the one-time requests in a KafkaConnector's annotations, such as a restart or an offset reset.
 /// Returns the first request that is still pending, and a message for each annotation that is ignored.
-pub fn request(connector: &KafkaConnector) -> (Option<Request>, Vec<String>) {
+pub(crate) fn request(connector: &KafkaConnector) -> (Option<Request>, Vec<String>) {
     let open = connector.clone().with_open_requests();
     let (mut first, mut ignored) = (None, Vec::new());
     for annotation in [RESET_OFFSETS, ALTER_OFFSETS, RESTART, RESTART_TASK] {
@@ -171,14 +171,14 @@ fn parse_offsets(text: &str) -> Option<Value> {
 
 /// The automatic restarts since a connector was last healthy.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Restarts {
+pub(crate) struct Restarts {
     pub count: i32,
     pub last: Option<Timestamp>,
 }
 
 impl Restarts {
     /// Returns when to restart a failed connector or task, or None if it must not be restarted.
-    pub fn next(self, policy: Option<&AutoRestart>) -> Option<Timestamp> {
+    pub(crate) fn next(self, policy: Option<&AutoRestart>) -> Option<Timestamp> {
         let is_over = |policy: &AutoRestart| {
             !policy.enabled || policy.max_restarts.is_some_and(|most| self.count >= most)
         };
@@ -189,7 +189,7 @@ impl Restarts {
     }
 
     /// Returns whether a running connector has been healthy long enough to reset the restart count.
-    pub fn can_reset(self, now: Timestamp) -> bool {
+    pub(crate) fn can_reset(self, now: Timestamp) -> bool {
         self.last.is_none_or(|last| now.duration_since(last) >= self.backoff() + STABLE_PERIOD)
     }
 
@@ -200,7 +200,7 @@ impl Restarts {
 }
 
 /// The inputs for choosing the next step.
-pub struct StepInputs<'a> {
+pub(crate) struct StepInputs<'a> {
     /// The desired state.
     pub state: ConnectorState,
     pub request: Option<&'a Request>,
@@ -218,7 +218,7 @@ pub struct StepInputs<'a> {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Step {
+pub(crate) enum Step {
     /// Create the connector directly in this state, so that a paused or stopped connector never processes
     /// records.
     Create(ConnectorState),
@@ -230,7 +230,7 @@ pub enum Step {
 
 /// Returns the next step. A requested pause or stop happens before config or offset changes, and a resume
 /// happens after them.
-pub fn next_step(inputs: &StepInputs<'_>) -> Option<Step> {
+pub(crate) fn next_step(inputs: &StepInputs<'_>) -> Option<Step> {
     let needs_stop = inputs.request.is_some_and(Request::needs_stop);
     let state = if needs_stop { ConnectorState::Stopped } else { inputs.state };
     let Some(running) = inputs.running else { return inputs.wanted.map(|_| Step::Create(state)) };

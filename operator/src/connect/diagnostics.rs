@@ -8,7 +8,7 @@ const MAX_MESSAGE_CHARS: usize = 600;
 const CAUSE: &str = "Caused by: ";
 
 /// Returns the exception and its root cause, without stack frames or package names.
-pub fn explain_trace(trace: &str) -> String {
+pub(crate) fn explain_trace(trace: &str) -> String {
     let is_frame = |line: &&str| line.starts_with('\t') || line.trim().is_empty();
     let mut lines = trace.lines().skip_while(is_frame).peekable();
     // An exception message can span several lines.
@@ -34,7 +34,7 @@ fn without_package(line: &str) -> String {
 }
 
 /// Condenses a worker's error message about a connector config.
-pub fn explain_rejection(message: &str) -> String {
+pub(crate) fn explain_rejection(message: &str) -> String {
     if let Some((missing, _)) = message.split_once(", available connectors are") {
         let class = missing.rsplit(' ').next().unwrap_or_default();
         return format!(
@@ -55,7 +55,7 @@ fn shorten(text: &str) -> String {
 }
 
 /// Returns why a worker is not running, or None if it is just starting.
-pub fn explain_pod(pod: &Pod) -> Option<String> {
+pub(crate) fn explain_pod(pod: &Pod) -> Option<String> {
     let (name, status) = (pod.name_any(), pod.status.as_ref()?);
     let mut conditions = status.conditions.iter().flatten();
     if let Some(unplaced) = conditions.find(|one| one.type_ == "PodScheduled" && one.status == "False") {

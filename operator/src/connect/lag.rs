@@ -17,7 +17,7 @@ const METRIC: &str = "milena_consumer_group_lag{";
 const METRICS_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Returns the lag per group, from all brokers that respond.
-pub async fn read(cluster: &Handle) -> BTreeMap<String, i64> {
+pub(crate) async fn read(cluster: &Handle) -> BTreeMap<String, i64> {
     let processes = cluster.state().brokers.processes();
     let addresses = processes.values().filter_map(|process| process.target());
     let requested = addresses.map(|(address, _)| {
@@ -29,7 +29,7 @@ pub async fn read(cluster: &Handle) -> BTreeMap<String, i64> {
 }
 
 /// Parses one broker's metrics and sums each group's lag over its topics.
-pub fn by_group(metrics: &str) -> BTreeMap<String, i64> {
+pub(crate) fn by_group(metrics: &str) -> BTreeMap<String, i64> {
     let parse = |line: &str| {
         let (labels, value) = line.strip_prefix(METRIC)?.rsplit_once("} ")?;
         let group = labels.split_once("group=\"")?.1.rsplit_once("\",topic=\"")?.0;

@@ -17,33 +17,33 @@ use crate::api::MANAGER;
 const MESH_TUNNEL_PORTS: [u16; 2] = [15008, 4143];
 
 /// The desired state of one object.
-pub struct DesiredObject {
+pub(crate) struct DesiredObject {
     pub resource: ApiResource,
     pub object: DynamicObject,
 }
 
 /// Returns `<name>-connect`, the name of most Kubernetes objects that belong to a KafkaConnect.
-pub fn base_name(connect: &KafkaConnect) -> String {
+pub(crate) fn base_name(connect: &KafkaConnect) -> String {
     format!("{}-connect", connect.name_any())
 }
 
 /// Returns the name of the Secret that collects all Secret keys referenced by workers and connectors.
-pub fn secret_name(connect: &KafkaConnect) -> String {
+pub(crate) fn secret_name(connect: &KafkaConnect) -> String {
     format!("{}-secrets", base_name(connect))
 }
 
-pub fn service_name(connect: &KafkaConnect) -> String {
+pub(crate) fn service_name(connect: &KafkaConnect) -> String {
     format!("{}-api", base_name(connect))
 }
 
-pub fn account_name(connect: &KafkaConnect) -> String {
+pub(crate) fn account_name(connect: &KafkaConnect) -> String {
     let given = connect.spec.pod.as_ref().and_then(|pod| pod.service_account_name.clone());
     given.unwrap_or_else(|| base_name(connect))
 }
 
 /// Returns the labels for all Kubernetes objects of a KafkaConnect. They omit the KafkaCluster label, because
 /// the operator takes pods with that label for brokers.
-pub fn labels(connect: &KafkaConnect) -> BTreeMap<String, String> {
+pub(crate) fn labels(connect: &KafkaConnect) -> BTreeMap<String, String> {
     let name = connect.name_any();
     let all = [
         (CONNECT, name.as_str()),
@@ -55,21 +55,21 @@ pub fn labels(connect: &KafkaConnect) -> BTreeMap<String, String> {
 }
 
 /// Returns the label selector for the workers' pods.
-pub fn selector(connect: &KafkaConnect) -> String {
+pub(crate) fn selector(connect: &KafkaConnect) -> String {
     format!("{CONNECT}={}", connect.name_any())
 }
 
-pub fn user(connect: &KafkaConnect, spec: &Value) -> DesiredObject {
+pub(crate) fn user(connect: &KafkaConnect, spec: &Value) -> DesiredObject {
     object(connect, (GROUP, VERSION, "KafkaUser"), &base_name(connect), json!({ "spec": spec }))
 }
 
-pub fn secret(connect: &KafkaConnect, data: &BTreeMap<String, ByteString>) -> DesiredObject {
+pub(crate) fn secret(connect: &KafkaConnect, data: &BTreeMap<String, ByteString>) -> DesiredObject {
     let data = Some(data).filter(|data| !data.is_empty());
     object(connect, ("", "v1", "Secret"), &secret_name(connect), json!({ "data": data }))
 }
 
 /// Builds the objects that must exist before the workers' pods. `operator` is the operator's namespace.
-pub fn supporting_objects(
+pub(crate) fn supporting_objects(
     connect: &KafkaConnect,
     files: &BTreeMap<&str, String>,
     operator: &str,
@@ -131,7 +131,7 @@ fn public_ports(connect: &KafkaConnect) -> BTreeSet<u16> {
 
 /// Builds the StatefulSet. A Deployment would run old and new workers together, and every join or leave
 /// rebalances tasks.
-pub fn stateful_set(connect: &KafkaConnect, template: &Value) -> DesiredObject {
+pub(crate) fn stateful_set(connect: &KafkaConnect, template: &Value) -> DesiredObject {
     let spec = json!({
         "replicas": connect.spec.replicas,
         "serviceName": base_name(connect),
@@ -158,7 +158,7 @@ fn object(
 }
 
 /// Removes null fields recursively.
-pub fn drop_nulls(value: &mut Value) {
+pub(crate) fn drop_nulls(value: &mut Value) {
     match value {
         Value::Object(fields) => {
             fields.retain(|_, field| !field.is_null());

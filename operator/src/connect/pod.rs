@@ -14,8 +14,8 @@ use super::references::FOLDER;
 use crate::cluster::diff;
 
 /// Names of the worker container and of its port.
-pub const CONTAINER: &str = "connect";
-pub const PORT: &str = "rest";
+pub(crate) const CONTAINER: &str = "connect";
+pub(crate) const PORT: &str = "rest";
 /// Pod template annotation with a hash of the config and Secrets that workers read at startup. A change
 /// restarts the workers.
 const SETTINGS_VERSION: &str = "milena.dev/restart-settings";
@@ -27,7 +27,7 @@ const TERMINATION_GRACE_SECONDS: i64 = 60;
 const PLUGINS_FOLDER: &str = "/mnt/milena/plugins";
 
 /// The inputs of a pod template other than the spec.
-pub struct TemplateInputs<'a> {
+pub(crate) struct TemplateInputs<'a> {
     pub access: &'a Access,
     /// A hash of the workers' config files and the Secrets that they refer to.
     pub settings_version: &'a str,
@@ -76,7 +76,7 @@ impl Parts {
 }
 
 /// Builds the pod template of a Connect worker as JSON. Fields that should be omitted are set to null.
-pub fn template(connect: &KafkaConnect, basis: &TemplateInputs<'_>) -> Value {
+pub(crate) fn template(connect: &KafkaConnect, basis: &TemplateInputs<'_>) -> Value {
     let options = connect.spec.pod.clone().unwrap_or_default();
     let mut parts = Parts::default();
     parts.mount("milena-config", CONFIG_FOLDER, "configMap", json!({ "name": base_name(connect) }));
@@ -130,7 +130,10 @@ pub fn template(connect: &KafkaConnect, basis: &TemplateInputs<'_>) -> Value {
 
 /// Returns a StatefulSet without the default container annotation, if adding it would be the only reason to
 /// restart the workers. Earlier releases did not set it.
-pub fn defer_default_container(desired: &DynamicObject, live: &DynamicObject) -> Option<DynamicObject> {
+pub(crate) fn defer_default_container(
+    desired: &DynamicObject,
+    live: &DynamicObject,
+) -> Option<DynamicObject> {
     const TEMPLATE: &str = "/spec/template";
     const ANNOTATIONS: &str = "/spec/template/metadata/annotations";
     if live.data.pointer(ANNOTATIONS)?.get(names::DEFAULT_CONTAINER).is_some() {

@@ -14,9 +14,9 @@ use super::objects::base_name;
 use super::references::{self, FOLDER, PROVIDER, Reference, Settings};
 
 /// Mount path of the workers' ConfigMap.
-pub const CONFIG_FOLDER: &str = "/mnt/milena/config";
+pub(crate) const CONFIG_FOLDER: &str = "/mnt/milena/config";
 /// Port of the REST API.
-pub const REST_PORT: u16 = 8083;
+pub(crate) const REST_PORT: u16 = 8083;
 const JSON_CONVERTER: &str = "org.apache.kafka.connect.json.JsonConverter";
 
 /// Defaults that `spec.config` can override.
@@ -50,7 +50,7 @@ const DEFAULT_LEVELS: [(&str, &str); 3] = [
 const LOG_PATTERN: &str = "%d{ISO8601} %p %X{connector.context}%m (%c)%n";
 
 /// The workers' group id and internal topics.
-pub struct Storage {
+pub(crate) struct Storage {
     pub group: String,
     /// The config key and the name of each internal topic (configs, offsets and status).
     pub topics: [(&'static str, String); 3],
@@ -59,7 +59,7 @@ pub struct Storage {
 impl Storage {
     /// Resolves the workers' group id and internal topic names. Spec fields take precedence over
     /// `spec.config`, where Strimzi users traditionally set them.
-    pub fn of(connect: &KafkaConnect) -> Self {
+    pub(crate) fn of(connect: &KafkaConnect) -> Self {
         let spec = &connect.spec;
         let given = |field: &Option<String>, name: &str| {
             field.clone().or_else(|| spec.config.get(name).map(Setting::text))
@@ -85,7 +85,7 @@ impl Storage {
 
 /// Returns whether the workers have their own config provider named `secrets`. If so, the operator does not
 /// resolve `${secrets:NAME:KEY}` references.
-pub fn has_own_secrets(connect: &KafkaConnect) -> bool {
+pub(crate) fn has_own_secrets(connect: &KafkaConnect) -> bool {
     connect.spec.config.contains_key("config.providers.secrets.class")
 }
 
@@ -93,7 +93,7 @@ pub fn has_own_secrets(connect: &KafkaConnect) -> bool {
 ///
 /// # Errors
 /// Fails if `spec.config` has a reserved key or a malformed reference.
-pub fn settings(
+pub(crate) fn settings(
     connect: &KafkaConnect,
     access: &Access,
 ) -> Result<(Settings, BTreeSet<Reference>), NotReady> {
@@ -151,7 +151,7 @@ pub fn settings(
 ///
 /// # Errors
 /// Fails if `spec.loggers` has an unknown level.
-pub fn files(
+pub(crate) fn files(
     connect: &KafkaConnect,
     access: &Access,
     settings: &Settings,

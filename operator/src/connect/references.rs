@@ -10,20 +10,20 @@ use super::NotReady;
 use crate::hash::fnv1a;
 
 /// A Kafka Connect config.
-pub type Settings = BTreeMap<String, String>;
+pub(crate) type Settings = BTreeMap<String, String>;
 /// The value of each `${secrets:NAME:KEY}` reference, or the reason why it is unavailable.
-pub type Values = BTreeMap<Reference, Result<SecretValue, String>>;
+pub(crate) type Values = BTreeMap<Reference, Result<SecretValue, String>>;
 
 /// Mount path of the Secret that collects all referenced keys, and name of the config provider that reads it.
-pub const FOLDER: &str = "/mnt/milena/secrets";
-pub const PROVIDER: &str = "milena";
+pub(crate) const FOLDER: &str = "/mnt/milena/secrets";
+pub(crate) const PROVIDER: &str = "milena";
 const PREFIX: &str = "${secrets:";
 /// Minimum length of a value to redact. Shorter values occur in too many messages by chance.
 const MIN_REDACTED_LENGTH: usize = 4;
 
 /// One key of one Secret.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Reference {
+pub(crate) struct Reference {
     pub secret: String,
     pub key: String,
 }
@@ -31,14 +31,14 @@ pub struct Reference {
 impl Reference {
     /// Returns this reference's key in the Secret that workers mount. It is unambiguous, because Secret names
     /// cannot contain `_`.
-    pub fn file(&self) -> String {
+    pub(crate) fn file(&self) -> String {
         format!("{}_{}", self.secret, self.key)
     }
 }
 
 /// The value of a Secret key.
 #[derive(Clone, PartialEq, Eq)]
-pub struct SecretValue {
+pub(crate) struct SecretValue {
     pub value: Vec<u8>,
     /// A hash of the Secret's value, for detecting changes. It is salted with the Secret's UID so that it
     /// cannot be used to guess passwords.
@@ -46,7 +46,7 @@ pub struct SecretValue {
 }
 
 impl SecretValue {
-    pub fn new(uid: &str, value: &[u8]) -> Self {
+    pub(crate) fn new(uid: &str, value: &[u8]) -> Self {
         // Editors and `echo` append a newline, which is not part of the password.
         let line = value.strip_suffix(b"\n").map(|line| line.strip_suffix(b"\r").unwrap_or(line));
         let line = line.filter(|line| !line.contains(&b'\n') && str::from_utf8(line).is_ok());
@@ -57,13 +57,13 @@ impl SecretValue {
     /// Returns the name of a marker key that identifies this version of the value. The operator adds the
     /// marker and the value together to the Secret that Connect workers mount. If a worker sees the marker,
     /// its mounted copy of the Secret already has the value.
-    pub fn marker(&self) -> String {
+    pub(crate) fn marker(&self) -> String {
         format!("_{:016x}", self.version)
     }
 }
 
 /// Returns the config provider placeholder for a file of the Secret that workers mount.
-pub fn placeholder(file: &str) -> String {
+pub(crate) fn placeholder(file: &str) -> String {
     format!("${{{PROVIDER}:{FOLDER}:{file}}}")
 }
 
@@ -72,7 +72,7 @@ pub fn placeholder(file: &str) -> String {
 ///
 /// # Errors
 /// Fails if a reference is malformed or points to another namespace.
-pub fn rewrite(settings: &mut Settings, namespace: &str) -> Result<BTreeSet<Reference>, NotReady> {
+pub(crate) fn rewrite(settings: &mut Settings, namespace: &str) -> Result<BTreeSet<Reference>, NotReady> {
     let mut all = BTreeSet::new();
     for (name, value) in settings {
         let mut parts = value.split(PREFIX);
@@ -116,7 +116,7 @@ fn parse<'a>(text: &'a str, namespace: &str) -> Result<(Reference, &'a str), Str
 ///
 /// # Errors
 /// Fails if a value is missing or has not been read yet.
-pub fn look_up<'a>(
+pub(crate) fn look_up<'a>(
     references: &BTreeSet<Reference>,
     values: &'a Values,
 ) -> Result<Vec<&'a SecretValue>, NotReady> {
@@ -132,14 +132,14 @@ pub fn look_up<'a>(
 }
 
 /// Returns one hash over all the given Secret values, for detecting a change to any of them.
-pub fn version(found: &[&SecretValue]) -> String {
+pub(crate) fn version(found: &[&SecretValue]) -> String {
     let versions: Vec<u8> = found.iter().flat_map(|found| found.version.to_be_bytes()).collect();
     format!("{:016x}", fnv1a(&versions))
 }
 
 /// Redacts Secret values in a message. Connectors quote their config in errors, and many users can read a
 /// status.
-pub fn redact(message: &str, values: Option<&Values>) -> String {
+pub(crate) fn redact(message: &str, values: Option<&Values>) -> String {
     let found = values.into_iter().flat_map(|values| values.values().flatten());
     let mut texts: Vec<&str> = found.filter_map(|found| str::from_utf8(&found.value).ok()).collect();
     texts.retain(|text| text.len() >= MIN_REDACTED_LENGTH);

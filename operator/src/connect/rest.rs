@@ -24,7 +24,7 @@ const MAX_RESPONSE_BYTES: usize = 16 << 20;
 
 /// Why a request failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Failure {
+pub(crate) enum Failure {
     /// The connector does not exist.
     Missing(String),
     /// The worker does not respond, or a rebalance is in progress. The request can be retried immediately.
@@ -34,14 +34,14 @@ pub enum Failure {
 }
 
 impl Failure {
-    pub fn message(&self) -> &str {
+    pub(crate) fn message(&self) -> &str {
         let (Self::Missing(message) | Self::Busy(message) | Self::Refused(message)) = self;
         message
     }
 }
 
 /// Sends a request and returns the body of a successful response.
-pub async fn send(
+pub(crate) async fn send(
     to: SocketAddr,
     method: Method,
     path: &str,
@@ -69,7 +69,7 @@ pub async fn send(
 }
 
 /// Sends a GET request and parses the response as JSON.
-pub async fn get<T: DeserializeOwned>(from: SocketAddr, path: &str) -> Result<T, Failure> {
+pub(crate) async fn get<T: DeserializeOwned>(from: SocketAddr, path: &str) -> Result<T, Failure> {
     let body = send(from, Method::GET, path, None).await?;
     serde_json::from_slice(&body).map_err(|error| {
         Failure::Refused(format!("cannot parse the response from {from} for {path}: {error}"))

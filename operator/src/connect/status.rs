@@ -16,7 +16,7 @@ use super::references::redact;
 use super::{NotReady, Workers};
 
 /// Maximum number of tasks and of topics in a status.
-pub const MAX_LISTED: usize = 200;
+pub(crate) const MAX_LISTED: usize = 200;
 /// Maximum total size, in bytes, of the connector offsets that a KafkaConnector's status lists.
 const MAX_OFFSET_BYTES: usize = 32_000;
 
@@ -24,10 +24,15 @@ const RESTART_ADVICE: &str = "Fix the cause, then restart the connector unless s
 
 /// The content of a status condition: `Ok` with the reason and message if the condition is true, and `Err` if
 /// it is false.
-pub type Verdict = Result<(Reason, String), NotReady>;
+pub(crate) type Verdict = Result<(Reason, String), NotReady>;
 
 /// Builds a condition, keeping `lastTransitionTime` if the status value is unchanged.
-pub fn condition(type_: &str, verdict: Verdict, before: &[Condition], generation: Option<i64>) -> Condition {
+pub(crate) fn condition(
+    type_: &str,
+    verdict: Verdict,
+    before: &[Condition],
+    generation: Option<i64>,
+) -> Condition {
     let (status, reason, message) = match verdict {
         Ok((reason, message)) => ("True", reason, message),
         Err(NotReady { reason, message }) => ("False", reason, message),
@@ -44,13 +49,13 @@ pub fn condition(type_: &str, verdict: Verdict, before: &[Condition], generation
 }
 
 /// Returns the current time in whole seconds, as the API server stores it.
-pub fn now() -> Timestamp {
+pub(crate) fn now() -> Timestamp {
     let now = Timestamp::now();
     Timestamp::from_second(now.as_second()).unwrap_or(now)
 }
 
 /// Computes the `Ready` condition of a connector whose config matches its spec.
-pub fn readiness(seen: &ConnectorStatus, state: ConnectorState, workers: &Workers) -> Verdict {
+pub(crate) fn readiness(seen: &ConnectorStatus, state: ConnectorState, workers: &Workers) -> Verdict {
     if seen.connector.state == "FAILED" {
         let error = error_of(&seen.connector, workers).unwrap_or_default();
         return Err(NotReady::new(
@@ -89,7 +94,7 @@ pub fn readiness(seen: &ConnectorStatus, state: ConnectorState, workers: &Worker
     }
 }
 
-pub fn task(part: &InstanceStatus, workers: &Workers) -> TaskStatus {
+pub(crate) fn task(part: &InstanceStatus, workers: &Workers) -> TaskStatus {
     let address = part.worker_id.parse::<SocketAddr>().ok();
     let pod = workers.ready.iter().find(|(_, one)| Some(**one) == address).map(|(pod, _)| pod);
     TaskStatus {
@@ -105,7 +110,7 @@ fn error_of(part: &InstanceStatus, workers: &Workers) -> Option<String> {
 }
 
 /// Returns as many entries from `GET /connectors/NAME/offsets` as fit into a status, in a stable order.
-pub fn offsets(response: &Value, workers: &Workers) -> Vec<PodPart> {
+pub(crate) fn offsets(response: &Value, workers: &Workers) -> Vec<PodPart> {
     let all = response.get("offsets").and_then(Value::as_array).into_iter().flatten();
     // A source connector may identify its partitions by a URL that contains a password.
     let mut texts: Vec<String> = all.map(|one| redact(&one.to_string(), workers.secrets.as_ref())).collect();

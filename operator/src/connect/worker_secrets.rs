@@ -25,7 +25,10 @@ const SECRETS_VERSION: &str = "milena.dev/secrets-version";
 
 /// Reads the Secret that workers mount. In a namespace without a KafkaCluster, the operator first grants
 /// itself access to Secrets.
-pub async fn read_mounted_secret(context: &Context, connect: &KafkaConnect) -> Result<Option<Secret>, Error> {
+pub(crate) async fn read_mounted_secret(
+    context: &Context,
+    connect: &KafkaConnect,
+) -> Result<Option<Secret>, Error> {
     let (namespace, name) = (connect.namespace().unwrap_or_default(), secret_name(connect));
     let secrets = Secrets::new(context, &namespace);
     match secrets.get(&name).await {
@@ -39,7 +42,7 @@ pub async fn read_mounted_secret(context: &Context, connect: &KafkaConnect) -> R
 }
 
 /// Reads the values of the `${secrets:NAME:KEY}` references, with one request per Secret.
-pub async fn read_values(
+pub(crate) async fn read_values(
     context: &Context,
     namespace: &str,
     named: &BTreeSet<Reference>,
@@ -53,7 +56,7 @@ pub async fn read_values(
     Ok(values)
 }
 
-pub fn value_of(secret: Option<&Secret>, reference: &Reference) -> Result<SecretValue, String> {
+pub(crate) fn value_of(secret: Option<&Secret>, reference: &Reference) -> Result<SecretValue, String> {
     let Reference { secret: name, key } = reference;
     let secret = secret.ok_or_else(|| format!("there is no Secret {name}: create it with the key {key}"))?;
     let label = |name: &str| secret.labels().get(name).map(String::as_str);
@@ -76,7 +79,7 @@ pub fn value_of(secret: Option<&Secret>, reference: &Reference) -> Result<Secret
 /// Returns the content of the Secret that workers mount. A key of the previous Secret is kept while `is_used`
 /// returns true for it, because a worker or connector that still has the old config reads the key on every
 /// restart.
-pub fn content(
+pub(crate) fn content(
     values: &Values,
     before: Option<&Secret>,
     is_used: impl Fn(&str) -> bool,
@@ -93,7 +96,7 @@ pub fn content(
 }
 
 /// Annotates the pods so that kubelets refresh the mounted Secret immediately.
-pub async fn refresh_mounts(context: &Context, pods: &[Pod], secret: &Secret) -> Result<(), Error> {
+pub(crate) async fn refresh_mounts(context: &Context, pods: &[Pod], secret: &Secret) -> Result<(), Error> {
     let Some(version) = secret.resource_version().filter(|_| secret.data.is_some()) else { return Ok(()) };
     let api: Api<Pod> = Api::namespaced(context.client.clone(), &secret.namespace().unwrap_or_default());
     let patch = Patch::Merge(json!({ "metadata": { "annotations": { SECRETS_VERSION: version } } }));

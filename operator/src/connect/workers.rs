@@ -54,7 +54,7 @@ struct Plan {
 }
 
 /// Reconciles one KafkaConnect. Once it is gone, Kubernetes deletes the objects that it owns.
-pub struct ConnectReconciler {
+pub(crate) struct ConnectReconciler {
     shared: Arc<Shared>,
     /// The KafkaConnect with the spec that is in effect.
     object: Arc<KafkaConnect>,
@@ -458,7 +458,12 @@ fn user_not_ready(user: &KafkaUser) -> Option<NotReady> {
 }
 
 /// Computes the `Ready` condition: whether all workers are ready and match the StatefulSet `set`.
-pub fn readiness(connect: &KafkaConnect, set: &DynamicObject, pods: &[Pod], has_responded: bool) -> Verdict {
+pub(crate) fn readiness(
+    connect: &KafkaConnect,
+    set: &DynamicObject,
+    pods: &[Pod],
+    has_responded: bool,
+) -> Verdict {
     let artifacts = connect.spec.plugins.iter().flat_map(|plugin| &plugin.artifacts);
     let volumes = set.data.pointer("/spec/template/spec/volumes").and_then(Value::as_array);
     let mounted = volumes.into_iter().flatten().filter(|volume| volume.get("image").is_some()).count();

@@ -14,7 +14,7 @@ use crate::watch::{Change, ObjectName, name_of, trim};
 /// The KafkaTopics or KafkaUsers outside the cluster's namespace (originals), and their copies inside it
 /// (delegates).
 #[derive(Clone, Debug)]
-pub struct KindCache<K> {
+pub(crate) struct KindCache<K> {
     /// The KafkaTopics or KafkaUsers outside the cluster's namespace, by namespace and name.
     pub originals: BTreeMap<ObjectName, Arc<K>>,
     /// The delegates, which are the copies of the originals in the cluster's namespace, by name.
@@ -32,13 +32,13 @@ impl<K> Default for KindCache<K> {
 
 impl<K: Kind> KindCache<K> {
     /// Returns whether the cache has no objects of other namespaces and no delegates.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.originals.is_empty() && self.delegates.is_empty()
     }
 
     /// Stores a KafkaTopic or KafkaUser of another namespace, unless a write response has already stored a
     /// newer version.
-    pub fn put_original(&mut self, original: K) {
+    pub(crate) fn put_original(&mut self, original: K) {
         let name = name_of(&original);
         if self.originals.get(&name).is_none_or(|known| !is_newer(&**known, &original)) {
             self.originals.insert(name, Arc::new(original));
@@ -47,7 +47,7 @@ impl<K: Kind> KindCache<K> {
 
     /// Caches a delegate (a copy in the cluster's namespace), unless a newer version from a write response is
     /// already cached.
-    pub fn put_delegate(&mut self, delegate: Arc<Delegate<K>>) {
+    pub(crate) fn put_delegate(&mut self, delegate: Arc<Delegate<K>>) {
         let name = delegate.object.name_any();
         if self.delegates.get(&name).is_none_or(|known| !is_newer(&known.object, &delegate.object)) {
             self.delegates.insert(name, delegate);
@@ -65,7 +65,7 @@ fn is_newer<K: Resource>(known: &K, other: &K) -> bool {
 
 /// One [`KindCache`] for KafkaTopics and one for KafkaUsers.
 #[derive(Default)]
-pub struct KindCaches {
+pub(crate) struct KindCaches {
     /// KafkaTopics.
     pub topics: KindCache<KafkaTopic>,
     /// KafkaUsers.
@@ -73,7 +73,7 @@ pub struct KindCaches {
 }
 
 /// One cluster's KafkaTopics and KafkaUsers in other namespaces (originals), and their delegates.
-pub struct DelegateCache {
+pub(crate) struct DelegateCache {
     /// Namespace and name of the KafkaCluster.
     pub cluster: ObjectName,
     /// Wakes the task that reconciles the cluster's delegates.
@@ -83,13 +83,13 @@ pub struct DelegateCache {
 
 impl DelegateCache {
     /// Returns a snapshot of the cached KafkaTopics or KafkaUsers, depending on `K`.
-    pub fn of_kind<K: Kind>(&self) -> KindCache<K> {
+    pub(crate) fn of_kind<K: Kind>(&self) -> KindCache<K> {
         K::of_kind(&mut lock(&self.caches)).clone()
     }
 
     /// Caches the object that the API server returned for a write, so that the next reconcile does not repeat
     /// the write. An object that the watch has since reported as deleted stays deleted.
-    pub fn apply_response<K: Kind>(&self, response: K) {
+    pub(crate) fn apply_response<K: Kind>(&self, response: K) {
         let (response, mut caches) = (trim(response), lock(&self.caches));
         let (cache, name) = (K::of_kind(&mut caches), name_of(&response));
         if let Some(known) = cache.originals.get(&name) {
@@ -104,7 +104,7 @@ impl DelegateCache {
 
 /// The caches of all clusters that have topics or users in other namespaces, or delegates for them.
 #[derive(Default)]
-pub struct DelegateRegistry {
+pub(crate) struct DelegateRegistry {
     clusters: Mutex<HashMap<ObjectName, Arc<DelegateCache>>>,
     /// The caches of clusters for which no task reconciles delegates yet.
     new: Mutex<Vec<Arc<DelegateCache>>>,
@@ -115,7 +115,7 @@ impl DelegateRegistry {
     /// Updates the caches with a watch event for a KafkaTopic or KafkaUser. If the object is in its cluster's
     /// namespace, returns the event, because the caller must also apply it to the cluster's state. Returns
     /// None for an object in another namespace.
-    pub fn record_change<K: Kind>(&self, change: Change<K>) -> Option<Change<K>> {
+    pub(crate) fn record_change<K: Kind>(&self, change: Change<K>) -> Option<Change<K>> {
         let (name, cluster) = match &change {
             Change::Applied(object) | Change::Found(object) | Change::Deleted(object) => {
                 (name_of(object), object.cluster().to_owned())
@@ -174,20 +174,20 @@ impl DelegateRegistry {
 
     /// Wakes the task that reconciles a cluster's topics and users in other namespaces, after a change to
     /// something else that it reads, such as a Secret.
-    pub fn wake(&self, cluster: &ObjectName) {
+    pub(crate) fn wake(&self, cluster: &ObjectName) {
         if let Some(delegate_cache) = lock(&self.clusters).get(cluster) {
             delegate_cache.wake.notify_one();
         }
     }
 
     /// Waits until there are clusters for which no task reconciles delegates yet, and returns their caches.
-    pub async fn opened(&self) -> Vec<Arc<DelegateCache>> {
+    pub(crate) async fn opened(&self) -> Vec<Arc<DelegateCache>> {
         self.has_new.notified().await;
         std::mem::take(&mut *lock(&self.new))
     }
 
     /// Removes a cluster's cache from the registry if the cache is empty. Returns whether it was removed.
-    pub fn close_if_empty(&self, delegate_cache: &DelegateCache) -> bool {
+    pub(crate) fn close_if_empty(&self, delegate_cache: &DelegateCache) -> bool {
         let mut clusters = lock(&self.clusters);
         let caches = lock(&delegate_cache.caches);
         let is_empty = caches.topics.is_empty() && caches.users.is_empty();
@@ -199,6 +199,6 @@ impl DelegateRegistry {
 }
 
 /// Locks a mutex and ignores poisoning. The data is plain state that the watches keep correcting.
-pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

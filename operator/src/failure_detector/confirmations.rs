@@ -13,7 +13,7 @@ use super::FailureDetector;
 const MAX_ROUNDS: usize = 3;
 
 /// The log generations that live brokers have confirmed.
-pub struct Confirmations {
+pub(crate) struct Confirmations {
     generations: BTreeMap<i32, Generation>,
     /// The state of all brokers before the requests were sent.
     asked_at: Brokers,
@@ -22,7 +22,7 @@ pub struct Confirmations {
 impl Confirmations {
     /// Returns the generations, or none if another broker has died since the requests. A broker that has confirmed may
     /// have failed before that death, which would leave the last records only on the broker that died later.
-    pub fn valid_for(self, now: &Brokers) -> BTreeMap<i32, Generation> {
+    pub(crate) fn valid_for(self, now: &Brokers) -> BTreeMap<i32, Generation> {
         if has_new_death(&self.asked_at, now) { BTreeMap::new() } else { self.generations }
     }
 }
@@ -30,7 +30,7 @@ impl Confirmations {
 impl FailureDetector {
     /// Asks the live brokers for their log generations if a broker has died since `before`. `apply_exits` updates the
     /// brokers' state with the exits that have been reported.
-    pub async fn confirm_live_brokers(
+    pub(crate) async fn confirm_live_brokers(
         &self,
         before: &Brokers,
         mut apply_exits: impl FnMut(),

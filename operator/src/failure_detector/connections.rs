@@ -24,10 +24,10 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 const PROBE_RETRY_DELAY: Duration = Duration::from_millis(250);
 
 /// The broker id and broker epoch of an exited process.
-pub type ExitedProcess = (i32, i64);
+pub(crate) type ExitedProcess = (i32, i64);
 
 /// One connection to each broker.
-pub struct Connections {
+pub(crate) struct Connections {
     identity: Identity,
     connected: ConnectedBrokers,
     held: BTreeMap<i32, (Process, Confirmer, JoinHandle<()>)>,
@@ -37,12 +37,16 @@ pub struct Connections {
 impl Connections {
     /// Starts with no connections. Brokers with an open connection are recorded in `connected`, and broker
     /// processes that have exited are sent to `exits`.
-    pub fn new(identity: Identity, connected: ConnectedBrokers, exits: mpsc::Sender<ExitedProcess>) -> Self {
+    pub(crate) fn new(
+        identity: Identity,
+        connected: ConnectedBrokers,
+        exits: mpsc::Sender<ExitedProcess>,
+    ) -> Self {
         Self { identity, connected, held: BTreeMap::new(), exits }
     }
 
     /// Keeps a connection open to each of these broker processes, and closes all other connections.
-    pub fn hold(&mut self, handle: &Arc<Handle>, processes: &BTreeMap<i32, Process>) {
+    pub(crate) fn hold(&mut self, handle: &Arc<Handle>, processes: &BTreeMap<i32, Process>) {
         self.held.retain(|broker, (held, _, task)| {
             let keep = processes.get(broker) == Some(held);
             if !keep {
@@ -68,7 +72,7 @@ impl Connections {
     }
 
     /// Asks these brokers for their log generations, and returns the responses that arrive in time.
-    pub async fn confirm(&self, brokers: Vec<i32>) -> BTreeMap<i32, Generation> {
+    pub(crate) async fn confirm(&self, brokers: Vec<i32>) -> BTreeMap<i32, Generation> {
         let requests = brokers.into_iter().map(|broker| async move {
             let (_, confirmer, _) = self.held.get(&broker)?;
             Some((broker, confirmer.confirm().await?))
@@ -85,7 +89,7 @@ impl Drop for Connections {
 
 /// The result of a connection attempt.
 #[derive(Debug)]
-pub enum ProbeOutcome {
+pub(crate) enum ProbeOutcome {
     /// A process accepted the connection.
     Connected(TcpStream),
     /// The host responded, but no process is listening.
@@ -95,7 +99,7 @@ pub enum ProbeOutcome {
 }
 
 /// Tries to connect to a broker.
-pub async fn probe(address: SocketAddr) -> ProbeOutcome {
+pub(crate) async fn probe(address: SocketAddr) -> ProbeOutcome {
     match timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await {
         Ok(Ok(stream)) => ProbeOutcome::Connected(stream),
         Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused => ProbeOutcome::Refused,
@@ -165,13 +169,13 @@ async fn keep_connected(
 /// Repeated short-lived connections instead suggest a broker at its connection limit, and reconnecting
 /// immediately would not help.
 #[derive(Default)]
-pub struct ReconnectPolicy {
+pub(crate) struct ReconnectPolicy {
     was_brief: bool,
 }
 
 impl ReconnectPolicy {
     /// Returns the delay before reconnecting, if any, after a connection that lasted `held`.
-    pub fn delay_after(&mut self, held: Duration) -> Option<Duration> {
+    pub(crate) fn delay_after(&mut self, held: Duration) -> Option<Duration> {
         let is_brief = held < PROBE_RETRY_DELAY;
         let was_brief = std::mem::replace(&mut self.was_brief, is_brief);
         (is_brief && was_brief).then_some(PROBE_RETRY_DELAY)

@@ -22,7 +22,7 @@ use crate::state::Handle;
 
 impl FailureDetector {
     /// Starts adding the `believed-dead` annotation to the Leases of all brokers that are considered dead.
-    pub fn mark_dead_brokers(&self) {
+    pub(crate) fn mark_dead_brokers(&self) {
         let unmarked = self.handle.state().brokers.unmarked(self.clock.now());
         if unmarked.is_empty() || self.context.may_write().is_err() {
             return;

@@ -20,7 +20,7 @@ const CONFIRM_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// Asks one broker process for confirmations. Clones share the same state.
 #[derive(Clone, Default)]
-pub struct Confirmer {
+pub(crate) struct Confirmer {
     /// The sequence number of the last request. It has a receiver only while a connection is open.
     requested: watch::Sender<u64>,
     received: watch::Sender<Option<Confirmation>>,
@@ -29,7 +29,7 @@ pub struct Confirmer {
 impl Confirmer {
     /// Asks the broker for its log generation. Returns None if the broker has no connection, or does not
     /// respond to this request in time.
-    pub async fn confirm(&self) -> Option<Generation> {
+    pub(crate) async fn confirm(&self) -> Option<Generation> {
         let mut received = self.received.subscribe();
         self.requested.send_modify(|sequence| *sequence += 1);
         let sequence = *self.requested.borrow();
@@ -44,7 +44,7 @@ impl Confirmer {
 }
 
 /// Queues a broker's proposals and forwards the requests of `confirmer`, until the connection fails.
-pub async fn serve(
+pub(crate) async fn serve(
     stream: impl AsyncRead + AsyncWrite,
     handle: &Handle,
     confirmer: &Confirmer,

@@ -36,7 +36,7 @@ const LONGEST_WAIT: Duration = Duration::from_millis(1500);
 
 /// Probes the brokers of one cluster whose Lease renewal is overdue, until the cluster is gone. This is a
 /// separate task from leader elections, because that task is blocked while its writes to the API server hang.
-pub async fn probe_overdue_brokers(handle: Arc<Handle>, identity: Identity, clock: Clock) {
+pub(crate) async fn probe_overdue_brokers(handle: Arc<Handle>, identity: Identity, clock: Clock) {
     let (mut probed, mut probes) = (BTreeSet::new(), FuturesUnordered::new());
     let (handle, identity) = (&*handle, &identity);
     while !handle.is_closed() {
@@ -118,7 +118,7 @@ impl FailureDetector {
     /// Reads each broker Lease that has newly expired in the cache from the API server, to confirm that it
     /// was not renewed. Returns false if the API server does not respond, in which case no election could be
     /// written anyway.
-    pub async fn confirm_expired_leases(&mut self) -> bool {
+    pub(crate) async fn confirm_expired_leases(&mut self) -> bool {
         let now = self.clock.now();
         let (expired, is_suspicious) = {
             let state = self.handle.state();

@@ -30,7 +30,7 @@ use crate::state::Handle;
 impl FailureDetector {
     /// Starts a background update of the object that lists the brokers' and the operator's keys and
     /// addresses, unless an update is already running.
-    pub fn update_members(&self) {
+    pub(crate) fn update_members(&self) {
         let (missing, cluster) = self.membership_changes();
         let Some(cluster) = cluster.filter(|_| missing != MembershipChanges::default()) else { return };
         if self.context.may_write().is_err() {

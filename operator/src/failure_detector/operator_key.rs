@@ -24,7 +24,7 @@ const CONCURRENT_KEY_WRITES: usize = 8;
 
 impl FailureDetector {
     /// Starts writing this operator's key to the Leases that lack it, unless that is already in progress.
-    pub fn publish_operator_key(&self) {
+    pub(crate) fn publish_operator_key(&self) {
         let key = self.context.identity.key();
         let missing_key = self.handle.state().brokers.lacking_operator_key(key);
         if missing_key.is_empty() {

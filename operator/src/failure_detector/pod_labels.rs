@@ -30,7 +30,7 @@ const LABEL_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Maintains the `reachable` labels of one cluster. It has its own task, so that an admission webhook for pods
 /// cannot delay elections. Such a webhook may have run on the lost node.
-pub struct PodLabeler {
+pub(crate) struct PodLabeler {
     pub handle: Arc<Handle>,
     pub context: Context,
     pub clock: Clock,
@@ -38,7 +38,7 @@ pub struct PodLabeler {
 
 impl PodLabeler {
     /// Runs until the task is aborted or the operator stops.
-    pub async fn run(self) {
+    pub(crate) async fn run(self) {
         let (namespace, cluster) = &self.handle.name;
         let mut is_failing = false;
         while self.context.wait_until_active().await {

@@ -12,12 +12,12 @@ const RETRY_DELAY: Duration = Duration::from_millis(250);
 
 /// One kind of background work, with at most one run at a time.
 #[derive(Default)]
-pub struct SideTask(Arc<Mutex<()>>);
+pub(crate) struct SideTask(Arc<Mutex<()>>);
 
 impl SideTask {
     /// Starts `work` unless a run is in progress. `work` returns whether it is complete. The end of a run wakes the
     /// partition reconciler, which finds any remaining work.
-    pub fn start(&self, handle: &Arc<Handle>, work: impl Future<Output = bool> + Send + 'static) {
+    pub(crate) fn start(&self, handle: &Arc<Handle>, work: impl Future<Output = bool> + Send + 'static) {
         let Ok(running) = Arc::clone(&self.0).try_lock_owned() else { return };
         let handle = Arc::clone(handle);
         tokio::spawn(async move {

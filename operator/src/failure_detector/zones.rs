@@ -29,7 +29,7 @@ const RETRY_BACKOFF: ExponentialBuilder = ExponentialBuilder::new()
 
 impl FailureDetector {
     /// Starts reading the zones of new nodes and updating the Leases that have a different zone.
-    pub fn write_zones(&self) {
+    pub(crate) fn write_zones(&self) {
         if !is_complete(&self.handle) {
             let (handle, context, clock) = (Arc::clone(&self.handle), self.context.clone(), self.clock);
             self.writing_zones.start(&self.handle, async move {

@@ -7,7 +7,7 @@ use k8s_openapi::api::coordination::v1::LeaseSpec;
 /// A Lease that another process holds, and when this process first saw this version of it. Expiry is measured
 /// from that time, so clocks of different machines are never compared.
 #[derive(Clone, Debug, PartialEq)]
-pub struct ObservedLease {
+pub(crate) struct ObservedLease {
     spec: LeaseSpec,
     since: Instant,
 }
@@ -15,7 +15,7 @@ pub struct ObservedLease {
 impl ObservedLease {
     /// Returns when the Lease expires unless it is renewed. `default` is the duration of a Lease without
     /// `leaseDurationSeconds`.
-    pub fn free_at(&self, default: Duration) -> Instant {
+    pub(crate) fn free_at(&self, default: Duration) -> Instant {
         let requested = self.spec.lease_duration_seconds.and_then(|seconds| u64::try_from(seconds).ok());
         self.since + requested.map_or(default, Duration::from_secs)
     }
@@ -23,7 +23,7 @@ impl ObservedLease {
 
 /// What a candidate should do.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Claim {
+pub(crate) enum Claim {
     /// The candidate holds the Lease and should renew it.
     Renew,
     /// The Lease has no holder or has expired, and the candidate should acquire it.
@@ -35,7 +35,7 @@ pub enum Claim {
 
 /// Decides what to do with a Lease. It is free if it has no holder, or was seen unchanged for its whole
 /// duration.
-pub fn decide(
+pub(crate) fn decide(
     identity: &str,
     spec: &LeaseSpec,
     seen: Option<ObservedLease>,

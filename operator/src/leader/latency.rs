@@ -4,17 +4,17 @@ use std::time::Duration;
 
 /// The most recent response times.
 #[derive(Default)]
-pub struct Latency([Duration; 8]);
+pub(crate) struct Latency([Duration; 8]);
 
 impl Latency {
     /// Adds a response time and forgets the oldest.
-    pub fn record(&mut self, took: Duration) {
+    pub(crate) fn record(&mut self, took: Duration) {
         self.0.rotate_right(1);
         self.0[0] = took;
     }
 
     /// Returns the time to add to the Lease's duration: 1.5 times the slowest response, rounded down to seconds.
-    pub fn allowance(&self) -> Duration {
+    pub(crate) fn allowance(&self) -> Duration {
         let slowest = self.0.into_iter().max().unwrap_or_default();
         Duration::from_secs((slowest + slowest / 2).as_secs())
     }

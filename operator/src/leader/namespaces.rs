@@ -45,7 +45,7 @@ const EVENT_REPEAT_INTERVAL: Duration = Duration::from_secs(600);
 /// The namespaces that this operator installation wants to manage. It may only write in a namespace while it
 /// holds that namespace's Lease. Clones share the same state.
 #[derive(Clone)]
-pub struct NamespaceClaims {
+pub(crate) struct NamespaceClaims {
     context: Context,
     wanted: Arc<Mutex<HashMap<String, NamespaceEntry>>>,
 }
@@ -64,7 +64,7 @@ struct NamespaceEntry {
 impl NamespaceClaims {
     /// Creates an instance, and immediately starts acquiring the Lease of each namespace in
     /// `--watch-namespaces`.
-    pub fn claim(context: &Context) -> Self {
+    pub(crate) fn claim(context: &Context) -> Self {
         let namespaces = Self { context: context.clone(), wanted: Arc::default() };
         if let Scope::Only(names) = &context.scope {
             let mut wanted = namespaces.wanted();
@@ -77,7 +77,7 @@ impl NamespaceClaims {
 
     /// Returns the context for a cluster's tasks, which only allows writes while this operator holds the
     /// namespace's Lease.
-    pub fn context_for(&self, handle: &Arc<Handle>) -> Context {
+    pub(crate) fn context_for(&self, handle: &Arc<Handle>) -> Context {
         let (mut all, name) = (self.wanted(), &handle.name.0);
         let wanted = all.entry(name.clone()).or_insert_with(|| self.begin(name));
         wanted.clusters.push(Arc::downgrade(handle));
@@ -88,7 +88,7 @@ impl NamespaceClaims {
     /// Returns the context for a task that does not belong to a KafkaCluster. The context allows writes only
     /// while this operator holds the namespace's Lease. The operator keeps renewing the Lease as long as the
     /// returned `Arc` exists.
-    pub fn context_in(&self, name: &str) -> (Context, Arc<()>) {
+    pub(crate) fn context_in(&self, name: &str) -> (Context, Arc<()>) {
         let mut all = self.wanted();
         let wanted = all.entry(name.to_owned()).or_insert_with(|| self.begin(name));
         (Context { leader: wanted.is_active.clone(), ..self.context.clone() }, Arc::clone(&wanted.claim))

@@ -25,11 +25,11 @@ struct Entry {
 
 /// The resources that have a series. Clones share the same values.
 #[derive(Clone, Debug, Default)]
-pub struct Resources(Arc<Mutex<BTreeMap<Key, Entry>>>);
+pub(crate) struct Resources(Arc<Mutex<BTreeMap<Key, Entry>>>);
 
 /// The gauges at the time of a scrape.
 #[derive(Default)]
-pub struct Snapshot {
+pub(crate) struct Snapshot {
     pub not_ready: Gauges,
     pub rolled_back: Gauges,
     pub expiry: Gauges,
@@ -37,7 +37,7 @@ pub struct Snapshot {
 
 impl Resources {
     /// Records a resource's conditions, or with `None` that it no longer exists.
-    pub fn set_conditions(
+    pub(crate) fn set_conditions(
         &self,
         kind: &str,
         (namespace, name): (String, String),
@@ -58,7 +58,7 @@ impl Resources {
     }
 
     /// Records the Unix time in seconds at which each of a cluster's certificates expires.
-    pub fn set_expirations(&self, namespace: &str, cluster: &str, expirations: &[(String, i64)]) {
+    pub(crate) fn set_expirations(&self, namespace: &str, cluster: &str, expirations: &[(String, i64)]) {
         if let Some(entry) =
             self.entries().get_mut(&(CLUSTER.to_owned(), namespace.to_owned(), cluster.to_owned()))
         {
@@ -67,7 +67,7 @@ impl Resources {
     }
 
     /// Computes the gauges. `now` is the Unix time in seconds.
-    pub fn snapshot(&self, now: i64) -> Snapshot {
+    pub(crate) fn snapshot(&self, now: i64) -> Snapshot {
         let snapshot = Snapshot::default();
         for ((kind, namespace, name), entry) in self.entries().iter() {
             let set = |gauges: &Gauges, labels: &[(&'static str, &String)], value: i64| {

@@ -16,7 +16,7 @@ use crate::state::Handle;
 
 /// The mirrors' persisted state as it was last read or written.
 #[derive(Default)]
-pub struct Records {
+pub(crate) struct Records {
     current: MirrorRecords,
     /// The resourceVersion of the Secret, or None if it does not exist.
     version: Option<String>,
@@ -28,19 +28,19 @@ pub struct Records {
 
 impl Records {
     /// Returns the current persisted state of the mirrors.
-    pub fn current(&self) -> &MirrorRecords {
+    pub(crate) fn current(&self) -> &MirrorRecords {
         &self.current
     }
 
     /// Forces the next refresh to read from the API server, because a write may have succeeded without a
     /// response.
-    pub fn read_again(&mut self) {
+    pub(crate) fn read_again(&mut self) {
         self.is_read = false;
     }
 
     /// Reads the mirrors' persisted state if the credentials Secret has changed. For a cluster without
     /// mirrors, the Secret is only read once.
-    pub async fn refresh(
+    pub(crate) async fn refresh(
         &mut self,
         context: &Context,
         handle: &Handle,
@@ -74,7 +74,7 @@ impl Records {
     ///
     /// # Errors
     /// [`Error::Conflict`] if the Secret has changed since it was read.
-    pub async fn write(
+    pub(crate) async fn write(
         &mut self,
         context: &Context,
         cluster: &Owner,

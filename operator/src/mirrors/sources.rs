@@ -19,7 +19,7 @@ const INVALID_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A cache of the Secrets that a cluster's KafkaMirrors refer to.
 #[derive(Default)]
-pub struct Sources {
+pub(crate) struct Sources {
     secrets: BTreeMap<String, SecretData>,
     /// The names of the Secrets that were last read.
     secret_names: BTreeSet<String>,
@@ -31,7 +31,7 @@ impl Sources {
     /// Returns the mirrors with their client configs, including the values from their Secrets. The Secrets
     /// are cached. They are refreshed periodically only if `is_stable` is true, which means that no cutover
     /// or failback is in progress.
-    pub async fn resolve(
+    pub(crate) async fn resolve(
         &mut self,
         context: &Context,
         namespace: &str,

@@ -20,11 +20,11 @@ use crate::state::Handle;
 
 /// The time of each mirror's last status write.
 #[derive(Default)]
-pub struct Statuses(BTreeMap<String, Instant>);
+pub(crate) struct Statuses(BTreeMap<String, Instant>);
 
 impl Statuses {
     /// Writes the statuses that are due.
-    pub async fn write(
+    pub(crate) async fn write(
         &mut self,
         context: &Context,
         handle: &Handle,
@@ -97,7 +97,7 @@ async fn write(
 
 /// Logs the mirrors' Events and publishes them in the background. If the KafkaMirror has been deleted, its
 /// Event is attached to the KafkaCluster instead.
-pub fn publish_events(context: &Context, handle: &Handle, events: Vec<MirrorEvent>) {
+pub(crate) fn publish_events(context: &Context, handle: &Handle, events: Vec<MirrorEvent>) {
     for MirrorEvent { mirror, warning, reason, message } in events {
         let (namespace, name) = &handle.name;
         let message = qualify_commands(&message, &mirror, handle);

@@ -17,7 +17,7 @@ const MAX_BYTES: usize = 400_000;
 
 /// Restricts a user's ACLs to the namespace's own resources. `topics` has the Kafka names of its topics.
 /// Returns a message that says what was dropped and how to allow it.
-pub fn restrict(
+pub(crate) fn restrict(
     spec: &mut KafkaUserSpec,
     cluster: &KafkaClusterSpec,
     namespace: &str,
@@ -75,7 +75,7 @@ pub fn restrict(
 }
 
 /// Returns whether a user has ACLs, and the namespace could have granted all of its ACLs and quotas.
-pub fn is_within_scope(
+pub(crate) fn is_within_scope(
     spec: &KafkaUserSpec,
     cluster: &KafkaClusterSpec,
     namespace: &str,

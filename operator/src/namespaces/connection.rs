@@ -9,11 +9,11 @@ use milena_reasons::Reason;
 use super::plan::Rejection;
 
 /// Secret keys and their values.
-pub type Settings = Vec<(&'static str, String)>;
+pub(crate) type Settings = Vec<(&'static str, String)>;
 
 /// Returns the connection settings for a user's Secret, based on the listener that suits the user best. If no
 /// listener supports the user's authentication type, returns only the user name.
-pub fn settings(cluster: &KafkaCluster, user: &KafkaUser) -> Result<Settings, Rejection> {
+pub(crate) fn settings(cluster: &KafkaCluster, user: &KafkaUser) -> Result<Settings, Rejection> {
     let mut settings = vec![("username", user.user_name())];
     let listener = match &cluster.spec.listeners {
         None => None,

@@ -22,7 +22,7 @@ const REFUSED_DELAY: Duration = Duration::from_secs(10);
 
 /// One namespace watch that all clusters share.
 #[derive(Default)]
-pub struct LabelWatch {
+pub(crate) struct LabelWatch {
     /// The UIDs and labels of all namespaces. None until the watch has listed them.
     known: Sender<Option<Arc<Namespaces>>>,
     is_started: AtomicBool,
@@ -30,18 +30,18 @@ pub struct LabelWatch {
 
 impl LabelWatch {
     /// Returns a receiver that is notified of every change.
-    pub fn subscribe(&self) -> Receiver<Option<Arc<Namespaces>>> {
+    pub(crate) fn subscribe(&self) -> Receiver<Option<Arc<Namespaces>>> {
         self.known.subscribe()
     }
 
     /// Returns the UIDs and labels of all namespaces. If the watch has not listed them yet, the result
     /// depends on `needed`: `None` if the caller needs the labels, and an empty set if it does not.
-    pub fn now(&self, needed: bool) -> Option<Arc<Namespaces>> {
+    pub(crate) fn now(&self, needed: bool) -> Option<Arc<Namespaces>> {
         self.known.borrow().clone().or_else(|| (!needed).then(Arc::default))
     }
 
     /// Starts the watch unless it is already running.
-    pub fn start(&self, context: &Context) {
+    pub(crate) fn start(&self, context: &Context) {
         if !self.is_started.swap(true, Ordering::Relaxed) {
             tokio::spawn(watch(context.clone(), self.known.clone()));
         }

@@ -21,7 +21,7 @@ use crate::watch::{ObjectName, name_of};
 
 /// Why the operator rejects a KafkaTopic or KafkaUser outside the cluster's namespace, or a part of its spec.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Rejection {
+pub(crate) struct Rejection {
     /// Condition reason.
     pub reason: Reason,
     /// The cause and how to fix it.
@@ -30,13 +30,13 @@ pub struct Rejection {
 
 impl Rejection {
     /// Creates a rejection.
-    pub fn new(reason: Reason, message: String) -> Self {
+    pub(crate) fn new(reason: Reason, message: String) -> Self {
         Self { reason, message }
     }
 }
 
 /// The inputs for planning the writes for both topics and users in other namespaces, fixed for one reconcile.
-pub struct PlanInputs<'a> {
+pub(crate) struct PlanInputs<'a> {
     /// The cluster's namespace policy.
     pub policy: &'a Policy,
     /// The UIDs and labels of all namespaces.
@@ -54,7 +54,7 @@ pub struct PlanInputs<'a> {
 
 /// One write to the API server.
 #[derive(Debug)]
-pub enum Write {
+pub(crate) enum Write {
     /// Creates a delegate, the copy of an application's KafkaTopic or KafkaUser in the cluster's namespace.
     /// Then annotates the delegate so that it is deleted when the original is deleted.
     Create(Value, Box<DelegateRecord>),
@@ -78,7 +78,7 @@ pub enum Write {
 
 /// A sequence of writes to the API server. They run in order, and the first failure skips the rest.
 #[derive(Debug)]
-pub struct Job<K> {
+pub(crate) struct Job<K> {
     /// The object in the application's namespace that the writes are for, if any.
     pub original: Option<Arc<K>>,
     /// The writes, in execution order.
@@ -87,7 +87,7 @@ pub struct Job<K> {
 
 /// A KafkaTopic or KafkaUser outside the cluster's namespace, with its delegate (its copy in the cluster's
 /// namespace) if it has one.
-pub type Pair<'a, K> = (&'a Arc<K>, Option<&'a Arc<Delegate<K>>>);
+pub(crate) type Pair<'a, K> = (&'a Arc<K>, Option<&'a Arc<Delegate<K>>>);
 
 /// Pairs each KafkaTopic or KafkaUser of another namespace with its delegate, which is its copy in the
 /// cluster's namespace. Also returns the delegates that are left over.
@@ -95,7 +95,7 @@ pub type Pair<'a, K> = (&'a Arc<K>, Option<&'a Arc<Delegate<K>>>);
 /// The pairs are ordered by priority: if several objects want the same topic or user name, the earliest in
 /// the result gets it. Objects that already held the name come first, and then the others from oldest to
 /// newest.
-pub fn pair<K: Kind>(
+pub(crate) fn pair<K: Kind>(
     cache: &KindCache<K>,
     had_it: fn(&K) -> bool,
 ) -> (Vec<Pair<'_, K>>, Vec<&Arc<Delegate<K>>>) {
@@ -119,18 +119,18 @@ pub fn pair<K: Kind>(
 
 impl PlanInputs<'_> {
     /// Returns whether the cluster accepts a namespace.
-    pub fn permit(&self, namespace: &str) -> Permit {
+    pub(crate) fn permit(&self, namespace: &str) -> Permit {
         self.policy.permit(namespace, self.namespaces)
     }
 
     /// Returns the name for a new delegate, which is the copy of `original` in the cluster's namespace.
-    pub fn delegate_name<K: Kind>(&self, original: &K) -> String {
+    pub(crate) fn delegate_name<K: Kind>(&self, original: &K) -> String {
         delegate_name(&self.policy.name.1, &name_of(original), &original.kafka_name())
     }
 
     /// Returns the write that creates a delegate, which is the copy of `original` in the cluster's namespace.
     /// `more` has additional annotations for the delegate.
-    pub fn create<K: Kind>(
+    pub(crate) fn create<K: Kind>(
         &self,
         original: &K,
         spec: &impl Serialize,
@@ -150,7 +150,7 @@ impl PlanInputs<'_> {
     }
 
     /// Builds a condition, keeping `lastTransitionTime` if the status value is unchanged.
-    pub fn condition(
+    pub(crate) fn condition(
         &self,
         object: &impl Kind,
         type_: &str,
@@ -175,14 +175,14 @@ impl PlanInputs<'_> {
 /// Returns the write that sets the `milena.dev/delegate-of` annotation, which links a delegate to the
 /// original object in the application's namespace. The annotation is missing after `milena topics restore`
 /// has re-created the delegate.
-pub fn adopt(delegate: String, (namespace, name): &ObjectName) -> Write {
+pub(crate) fn adopt(delegate: String, (namespace, name): &ObjectName) -> Write {
     let annotations = json!({ DELEGATE_OF: format!("{namespace}/{name}") });
     Write::PatchDelegate(delegate, json!({ "metadata": { "annotations": annotations } }))
 }
 
 /// Returns the write that updates a delegate's annotations and spec, provided that the delegate is unchanged
 /// since it was read. `spec` is a merge patch. Returns None if nothing would change.
-pub fn change<K: Kind>(
+pub(crate) fn change<K: Kind>(
     delegate: &Delegate<K>,
     record: &DelegateRecord,
     spec: Option<Value>,
@@ -202,18 +202,18 @@ pub fn change<K: Kind>(
 }
 
 /// Returns the write that deletes a delegate, provided that it is unchanged since it was read.
-pub fn delete<K: Kind>(delegate: &Delegate<K>) -> Write {
+pub(crate) fn delete<K: Kind>(delegate: &Delegate<K>) -> Write {
     let object = &delegate.object;
     Write::Delete(object.name_any(), object.uid(), object.resource_version())
 }
 
 /// Returns the write that changes an object's status from `there` to `wanted`, or None if they are equal.
-pub fn status<S: Serialize + PartialEq>(there: &Option<S>, wanted: S) -> Option<Write> {
+pub(crate) fn status<S: Serialize + PartialEq>(there: &Option<S>, wanted: S) -> Option<Write> {
     difference(there, &Some(wanted)).map(Write::Status)
 }
 
 /// Returns the merge patch (RFC 7386) from `old` to `new`, or None if they are equal.
-pub fn difference<T: Serialize + PartialEq>(old: &T, new: &T) -> Option<Value> {
+pub(crate) fn difference<T: Serialize + PartialEq>(old: &T, new: &T) -> Option<Value> {
     (old != new).then(|| merge_patch(&json!(old), json!(new)))
 }
 

@@ -13,7 +13,7 @@ use crate::watch::ObjectName;
 
 /// The metadata of a namespace.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct NamespaceMetadata {
+pub(crate) struct NamespaceMetadata {
     /// UID of the namespace.
     pub uid: String,
     /// Labels of the namespace.
@@ -22,7 +22,7 @@ pub struct NamespaceMetadata {
 
 /// All namespaces.
 #[derive(Clone, Debug, Default)]
-pub struct Namespaces {
+pub(crate) struct Namespaces {
     /// Namespaces by name.
     pub all: HashMap<String, Arc<NamespaceMetadata>>,
     /// Whether the operator lacks permission to read namespaces.
@@ -31,7 +31,7 @@ pub struct Namespaces {
 
 /// Whether a cluster accepts a namespace.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Permit {
+pub(crate) enum Permit {
     /// The namespace is allowed.
     Allowed,
     /// The namespace is not allowed. Its users lose access, and its topics stay unchanged.
@@ -46,7 +46,7 @@ pub enum Permit {
 }
 
 /// The namespaces that one cluster allows.
-pub struct Policy {
+pub(crate) struct Policy {
     /// Namespace and name of the KafkaCluster.
     pub name: ObjectName,
     /// The KafkaCluster, or None if it does not exist or is being deleted.
@@ -57,7 +57,7 @@ pub struct Policy {
 
 impl Policy {
     /// Creates a cluster's policy for an operator that watches `scope`.
-    pub fn new(name: ObjectName, cluster: Option<Arc<KafkaCluster>>, scope: Scope) -> Self {
+    pub(crate) fn new(name: ObjectName, cluster: Option<Arc<KafkaCluster>>, scope: Scope) -> Self {
         let requested = cluster.as_ref().and_then(|cluster| cluster.spec.namespaces.as_ref());
         let selector = requested
             .map(|requested| Selector::try_from(requested.selector.clone()).map_err(|error| error.0));
@@ -65,17 +65,17 @@ impl Policy {
     }
 
     /// Returns whether the policy depends on namespace labels.
-    pub fn has_selector(&self) -> bool {
+    pub(crate) fn has_selector(&self) -> bool {
         self.selector.is_some()
     }
 
     /// Returns the cluster as `NAMESPACE/NAME`.
-    pub fn reference(&self) -> String {
+    pub(crate) fn reference(&self) -> String {
         format!("{}/{}", self.name.0, self.name.1)
     }
 
     /// Returns whether the cluster accepts a namespace.
-    pub fn permit(&self, namespace: &str, namespaces: &Namespaces) -> Permit {
+    pub(crate) fn permit(&self, namespace: &str, namespaces: &Namespaces) -> Permit {
         let unwatched = |namespace: &str| {
             let is_watched = match &self.scope {
                 Scope::All => true,

@@ -14,7 +14,11 @@ const SCHEMAS_TOPIC: &str = "_schemas";
 
 /// Rejects a KafkaTopic that has no delegate yet if its topic name is reserved. `had_topic` is whether it had
 /// a delegate before.
-pub fn check_claim(inputs: &PlanInputs<'_>, original: &KafkaTopic, had_topic: bool) -> Result<(), Rejection> {
+pub(crate) fn check_claim(
+    inputs: &PlanInputs<'_>,
+    original: &KafkaTopic,
+    had_topic: bool,
+) -> Result<(), Rejection> {
     let (namespace, topic) = (original.namespace().unwrap_or_default(), original.topic_name());
     // Brokers cannot create a topic whose name differs from an existing one only in `.` and `_`.
     let normalized = names::metric_name(topic);
@@ -39,7 +43,7 @@ pub fn check_claim(inputs: &PlanInputs<'_>, original: &KafkaTopic, had_topic: bo
 
 /// Returns why a delegate must not follow its original, if the brokers use its topic. Such a delegate comes
 /// from an earlier release or from a transfer.
-pub fn check_delegate(inputs: &PlanInputs<'_>, delegate: &Delegate<KafkaTopic>) -> Option<Rejection> {
+pub(crate) fn check_delegate(inputs: &PlanInputs<'_>, delegate: &Delegate<KafkaTopic>) -> Option<Rejection> {
     let topic = delegate.object.topic_name();
     is_used_by_brokers(inputs, &delegate.of.0, topic).then(|| {
         let message = format!(

@@ -43,7 +43,7 @@ const PASSWORD_LENGTH: usize = 32;
 
 /// A request to write a user's Secret.
 #[derive(Debug)]
-pub struct SecretRequest {
+pub(crate) struct SecretRequest {
     /// The KafkaUser in the application's namespace that the Secret is for.
     pub original: Arc<KafkaUser>,
     /// The name of the Secret of the user's delegate (its KafkaUser in the cluster's namespace), if there is
@@ -57,7 +57,7 @@ pub struct SecretRequest {
 
 /// The result of writing a user's Secret.
 #[derive(Clone, Debug)]
-pub struct SecretResult {
+pub(crate) struct SecretResult {
     /// The [`SecretRequest::input_hash`] of the write. If the current hash differs, the Secret is out of
     /// date.
     pub input_hash: u64,
@@ -79,7 +79,7 @@ type Entries = Arc<Mutex<HashMap<ObjectName, Entry>>>;
 
 /// Tracks the Secrets that the operator wrote for a cluster's users in application namespaces, and watches
 /// them for changes.
-pub struct UserSecrets {
+pub(crate) struct UserSecrets {
     delegate_cache: Arc<DelegateCache>,
     entries: Entries,
     watches: HashMap<String, AbortOnDrop>,
@@ -95,12 +95,12 @@ impl Drop for AbortOnDrop {
 
 impl UserSecrets {
     /// Creates a tracker that has no Secrets and no watches yet.
-    pub fn new(delegate_cache: Arc<DelegateCache>) -> Self {
+    pub(crate) fn new(delegate_cache: Arc<DelegateCache>) -> Self {
         Self { delegate_cache, entries: Entries::default(), watches: HashMap::new() }
     }
 
     /// Returns the cached result of writing each user's Secret.
-    pub fn given(&self) -> HashMap<ObjectName, SecretResult> {
+    pub(crate) fn given(&self) -> HashMap<ObjectName, SecretResult> {
         lock(&self.entries)
             .iter()
             .filter_map(|(name, entry)| Some((name.clone(), entry.given.clone()?)))
@@ -108,13 +108,13 @@ impl UserSecrets {
     }
 
     /// Returns whether it is time to retry writing a user's Secret, or to poll a user-provided password.
-    pub fn is_due(&self) -> bool {
+    pub(crate) fn is_due(&self) -> bool {
         lock(&self.entries).values().any(Entry::is_due)
     }
 
     /// Forgets the cached write result of each user Secret that must be written again or is not in `wanted`.
     /// Starts a watch in each namespace that has one of the remaining Secrets.
-    pub fn refresh<'a>(&mut self, context: &Context, wanted: impl Iterator<Item = &'a ObjectName>) {
+    pub(crate) fn refresh<'a>(&mut self, context: &Context, wanted: impl Iterator<Item = &'a ObjectName>) {
         let wanted: HashSet<&ObjectName> = wanted.collect();
         let namespaces: HashSet<&String> = wanted.iter().map(|name| &name.0).collect();
         self.watches.retain(|namespace, _| namespaces.contains(namespace));
@@ -132,7 +132,11 @@ impl UserSecrets {
     }
 
     /// Writes a user's Secret and caches the result.
-    pub async fn write_secret(&self, executor: &Executor<'_>, order: &SecretRequest) -> Result<(), Error> {
+    pub(crate) async fn write_secret(
+        &self,
+        executor: &Executor<'_>,
+        order: &SecretRequest,
+    ) -> Result<(), Error> {
         let name = name_of(&*order.original);
         // Insert a placeholder in the cache before the write. If someone changes the Secret during the write,
         // the watch removes the placeholder, which causes the write to be repeated.

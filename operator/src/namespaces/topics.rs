@@ -27,7 +27,7 @@ const REQUESTS: [&str; 3] = [names::ELECT_LEADERS, names::REASSIGN, names::ASSIG
 
 /// Plans the writes for one cluster's KafkaTopics in other namespaces. `use_of` looks up how the cluster uses
 /// a topic id, for example whether it belongs to an existing or a soft-deleted topic.
-pub fn plan(
+pub(crate) fn plan(
     inputs: &PlanInputs<'_>,
     cache: &KindCache<KafkaTopic>,
     use_of: &dyn Fn(Uuid) -> TopicIdUse,
@@ -70,7 +70,7 @@ pub fn plan(
 }
 
 /// Returns the Kafka names of each namespace's topics.
-pub fn by_namespace<'a>(
+pub(crate) fn by_namespace<'a>(
     inputs: &PlanInputs<'_>,
     cache: &'a KindCache<KafkaTopic>,
 ) -> HashMap<&'a str, BTreeSet<&'a str>> {
@@ -143,7 +143,7 @@ fn plan_orphan(inputs: &PlanInputs<'_>, delegate: &Arc<Delegate<KafkaTopic>>) ->
 /// Decides whether to delete a delegate (the copy in the cluster's namespace) when the application's
 /// KafkaTopic seems to be deleted. `found` is the KafkaTopic that now has the name of the application's
 /// KafkaTopic, if any. The caller must read all arguments from the API server, not from a cache.
-pub fn dispose(
+pub(crate) fn dispose(
     delegate: &Delegate<KafkaTopic>,
     found: Option<&KafkaTopic>,
     permit: &Permit,

@@ -20,12 +20,12 @@ use crate::watch::{ObjectName, name_of};
 
 /// Normalizes a name so that certificate and password users compare equal. The certificate of `alice` has the
 /// subject `CN=alice`.
-pub fn normalize(name: &str) -> String {
+pub(crate) fn normalize(name: &str) -> String {
     name.strip_prefix("CN=").unwrap_or(name).trim().to_lowercase()
 }
 
 /// Returns whether the operator issues a certificate for the user.
-pub fn gets_certificate(user: &KafkaUser) -> bool {
+pub(crate) fn gets_certificate(user: &KafkaUser) -> bool {
     user.spec.authentication.as_ref().is_some_and(|how| how.kind == UserAuthenticationType::Tls)
 }
 
@@ -50,7 +50,7 @@ enum Holder<'a> {
 }
 
 /// The user names in one cluster.
-pub struct Names<'a> {
+pub(crate) struct Names<'a> {
     super_users: HashSet<String>,
     passwords: &'a HashSet<String>,
     /// The listeners' rules for mapping certificate subjects to principals.
@@ -64,7 +64,7 @@ impl<'a> Names<'a> {
     /// `all` holds the KafkaUsers in the cluster's namespace. Copies of other namespaces' KafkaUsers are
     /// skipped here; see [`Self::add_delegate`]. `passwords` holds the names of the users whose password was
     /// set with Kafka's tools.
-    pub fn new(
+    pub(crate) fn new(
         cluster: &KafkaClusterSpec,
         all: &'a [Arc<KafkaUser>],
         passwords: &'a HashSet<String>,
@@ -88,7 +88,7 @@ impl<'a> Names<'a> {
 
     /// Marks the user names of a delegate, the copy of another namespace's KafkaUser, as in use.
     /// `has_original` is whether that KafkaUser still exists.
-    pub fn add_delegate(&mut self, delegate: &'a Delegate<KafkaUser>, has_original: bool) {
+    pub(crate) fn add_delegate(&mut self, delegate: &'a Delegate<KafkaUser>, has_original: bool) {
         self.add(
             &delegate.object,
             delegate.record.has_certificate,
@@ -98,7 +98,7 @@ impl<'a> Names<'a> {
 
     /// Marks the user names of another namespace's KafkaUser as in use while its copy in the cluster's
     /// namespace is being created.
-    pub fn add_original(&mut self, original: &KafkaUser) {
+    pub(crate) fn add_original(&mut self, original: &KafkaUser) {
         self.add(original, gets_certificate(original), &Holder::New(name_of(original)));
     }
 
@@ -119,7 +119,7 @@ impl<'a> Names<'a> {
 
     /// Returns whether a delegate (the copy of another namespace's KafkaUser) has the same user name as an
     /// ordinary KafkaUser in the cluster's namespace.
-    pub fn is_shared(&self, delegate: &KafkaUser) -> bool {
+    pub(crate) fn is_shared(&self, delegate: &KafkaUser) -> bool {
         let holders = self.holders.get(&normalize(&delegate.user_name()));
         holders.into_iter().flatten().any(|holder| matches!(holder, Holder::Own(_)))
     }
@@ -127,7 +127,7 @@ impl<'a> Names<'a> {
     /// Checks whether a KafkaUser in `namespace` may use its Kafka user name, and returns the rejection if
     /// not. `delegate` is its copy in the cluster's namespace, if it already has one. `may_replace` tells whether the
     /// namespace may take over a restored user.
-    pub fn check_name(
+    pub(crate) fn check_name(
         &self,
         namespace: &str,
         user: &KafkaUser,

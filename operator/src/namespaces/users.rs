@@ -21,7 +21,7 @@ use crate::hash::fnv1a;
 use crate::watch::{ObjectName, name_of};
 
 /// The additional inputs that [`plan()`] needs to sync the KafkaUsers in other namespaces.
-pub struct UserInputs<'a> {
+pub(crate) struct UserInputs<'a> {
     /// The KafkaTopics in other namespaces, and their copies in the cluster's namespace (delegates).
     pub topics: &'a KindCache<KafkaTopic>,
     /// Every KafkaUser in the cluster's namespace.
@@ -35,7 +35,7 @@ pub struct UserInputs<'a> {
 }
 
 /// Plans the API server writes that sync one cluster's KafkaUsers in other namespaces.
-pub fn plan(
+pub(crate) fn plan(
     inputs: &PlanInputs<'_>,
     cache: &KindCache<KafkaUser>,
     known: &UserInputs<'_>,

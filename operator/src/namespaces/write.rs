@@ -33,7 +33,7 @@ const REFUSED_DELAY: Duration = Duration::from_secs(15);
 
 /// The result of executing the planned writes, ordered from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Outcome {
+pub(crate) enum Outcome {
     /// Every write succeeded or was rejected.
     Done,
     /// At least one write failed and must be retried.
@@ -44,7 +44,7 @@ pub enum Outcome {
 }
 
 /// Sends the writes of one reconcile to the API server, and caches the responses.
-pub struct Executor<'a> {
+pub(crate) struct Executor<'a> {
     /// The operator's context.
     pub context: &'a Context,
     /// The cache of the KafkaTopics and KafkaUsers in other namespaces and of their copies. The response to
@@ -59,7 +59,7 @@ type Version = (Option<String>, Option<i64>);
 
 /// Executes the planned writes for one cluster's topics and users in other namespaces.
 #[derive(Default)]
-pub struct Writer {
+pub(crate) struct Writer {
     /// When to retry the writes that the API server rejected. The key identifies the KafkaTopic or KafkaUser
     /// in the application's namespace. It is `None` if that resource is gone, and only its copy in the
     /// cluster's namespace is left.
@@ -68,17 +68,17 @@ pub struct Writer {
 
 impl Writer {
     /// Returns whether a rejected write is due for a retry.
-    pub fn is_due(&self) -> bool {
+    pub(crate) fn is_due(&self) -> bool {
         self.refused.values().any(|until| *until <= Instant::now())
     }
 
     /// Forgets the rejected writes whose retry delay has passed, so that they are tried again.
-    pub fn expire_delays(&mut self) {
+    pub(crate) fn expire_delays(&mut self) {
         self.refused.retain(|_, until| *until > Instant::now());
     }
 
     /// Runs jobs concurrently. A failing job does not block the others.
-    pub async fn execute<K: Kind>(
+    pub(crate) async fn execute<K: Kind>(
         &mut self,
         executor: &Executor<'_>,
         user_secrets: &UserSecrets,

@@ -14,7 +14,7 @@ use crate::watch::LAST_APPLIED;
 
 /// The labels and annotations that other tools have set on an object.
 #[derive(Clone, Debug, Default)]
-pub struct ForeignMetadata {
+pub(crate) struct ForeignMetadata {
     uid: Option<String>,
     /// The labels.
     pub labels: BTreeMap<String, String>,
@@ -27,7 +27,7 @@ pub struct ForeignMetadata {
 impl ForeignMetadata {
     /// Selects the keys that neither have Milena's prefix nor, according to `managedFields`, were applied by the
     /// operator. Omits kubectl's copy of the object, which describes the replaced content.
-    pub fn of(metadata: &ObjectMeta) -> Self {
+    pub(crate) fn of(metadata: &ObjectMeta) -> Self {
         Self {
             uid: metadata.uid.clone(),
             labels: select(metadata, "/f:metadata/f:labels", metadata.labels.clone()),
@@ -37,7 +37,7 @@ impl ForeignMetadata {
     }
 
     /// Reads an object from the API server, because cached objects have no `managedFields`.
-    pub async fn read(api: &Api<DynamicObject>, name: &str) -> Result<Self, Error> {
+    pub(crate) async fn read(api: &Api<DynamicObject>, name: &str) -> Result<Self, Error> {
         let live = with_timeout(api.get(name)).await?;
         let field = "/f:spec/f:template/f:metadata/f:annotations";
         Ok(Self {
@@ -48,7 +48,11 @@ impl ForeignMetadata {
 
     /// Adds the missing keys to the object's `successor`. A merge patch keeps later applies from removing them.
     /// A failure is only logged, because the successor works without them.
-    pub async fn restore(mut self, api: &Api<DynamicObject>, successor: DynamicObject) -> DynamicObject {
+    pub(crate) async fn restore(
+        mut self,
+        api: &Api<DynamicObject>,
+        successor: DynamicObject,
+    ) -> DynamicObject {
         self.labels.retain(|key, _| !successor.labels().contains_key(key));
         self.annotations.retain(|key, _| !successor.annotations().contains_key(key));
         let present = pod_annotations(&successor).unwrap_or_default();

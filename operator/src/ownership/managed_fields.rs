@@ -25,7 +25,7 @@ const SERVER_ASSIGNED_FIELDS: [&str; 7] = [
 /// Returns an object's `managedFields`, changed so that the operator manages the content instead of the tool
 /// that created the object. Returns `None` if the operator already manages the content, as after a restore by
 /// Velero, which preserves field managers.
-pub fn adopt(managers: &[ManagedFieldsEntry]) -> Option<Vec<ManagedFieldsEntry>> {
+pub(crate) fn adopt(managers: &[ManagedFieldsEntry]) -> Option<Vec<ManagedFieldsEntry>> {
     let is_operator = |entry: &ManagedFieldsEntry| {
         entry.manager.as_deref() == Some(MANAGER) && entry.operation.as_deref() == Some("Apply")
     };

@@ -30,7 +30,7 @@ const ANNOTATION_RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// Takes the handled requests out of `plan` and removes them in the background, because admission webhooks can delay
 /// these writes. `state` must have stayed locked since the plan was made, or a finished removal could be repeated.
-pub fn start_removals(
+pub(crate) fn start_removals(
     context: &Context,
     handle: &Arc<Handle>,
     state: &mut State,

@@ -16,17 +16,17 @@ use crate::state::Handle;
 const QUEUE_CAPACITY: usize = 1024;
 
 /// A queue of Events that are written one at a time, so that no election waits for them.
-pub struct Events(mpsc::Sender<(ObjectReference, Event)>);
+pub(crate) struct Events(mpsc::Sender<(ObjectReference, Event)>);
 
 impl Events {
     /// Returns the queue, and a future that writes its Events until the queue is dropped.
-    pub fn new(context: Context) -> (Self, impl Future<Output = ()>) {
+    pub(crate) fn new(context: Context) -> (Self, impl Future<Output = ()>) {
         let (queue, events) = mpsc::channel(QUEUE_CAPACITY);
         (Self(queue), write(context, events))
     }
 
     /// Logs and queues the Events that the controller produced. If the queue is full, they are only logged.
-    pub fn put(&self, handle: &Handle, cluster: Option<&KafkaCluster>, events: &[Event]) {
+    pub(crate) fn put(&self, handle: &Handle, cluster: Option<&KafkaCluster>, events: &[Event]) {
         let (namespace, name) = &handle.name;
         for event in events {
             let topic = event.topic.as_deref().unwrap_or_default();

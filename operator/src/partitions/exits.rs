@@ -7,7 +7,7 @@ use crate::failure_detector::ExitedProcess;
 use crate::state::Handle;
 
 /// Applies all reported exits, so that one write handles the brokers that fail together, such as a zone.
-pub fn apply_queued(handle: &Handle, exits: &mut mpsc::Receiver<ExitedProcess>, now: Instant) {
+pub(crate) fn apply_queued(handle: &Handle, exits: &mut mpsc::Receiver<ExitedProcess>, now: Instant) {
     while let Ok(exit) = exits.try_recv() {
         apply(handle, exit, now);
         // The expired Leases may now be the majority. Nobody is then elected until the next pass probes them.
@@ -16,7 +16,7 @@ pub fn apply_queued(handle: &Handle, exits: &mut mpsc::Receiver<ExitedProcess>, 
 }
 
 /// Marks one process as dead.
-pub fn apply(handle: &Handle, (broker, epoch): ExitedProcess, now: Instant) {
+pub(crate) fn apply(handle: &Handle, (broker, epoch): ExitedProcess, now: Instant) {
     let (namespace, name) = &handle.name;
     tracing::info!(namespace, name, broker, epoch, "connection refused; the broker process has exited");
     handle.state().brokers.apply_exit(broker, epoch, now);

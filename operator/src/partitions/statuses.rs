@@ -45,7 +45,7 @@ const OPTIONAL: [&str; 3] = ["observedGeneration", "topicId", "topicName"];
 /// The pending status writes. There is at most one per topic, because the controller only issues the next
 /// write when the previous write is done.
 #[derive(Default)]
-pub struct Statuses {
+pub(crate) struct Statuses {
     queues: Mutex<Queues>,
     more: Notify,
 }
@@ -115,7 +115,7 @@ impl Queues {
 
 impl Statuses {
     /// Queues status writes.
-    pub fn put(&self, writes: Vec<StatusWrite>) {
+    pub(crate) fn put(&self, writes: Vec<StatusWrite>) {
         if !writes.is_empty() {
             let (mut queues, now) = (self.queues(), Instant::now());
             writes.into_iter().for_each(|write| queues.put(write, now));
@@ -133,7 +133,7 @@ impl Statuses {
     }
 
     /// Writes queued statuses until the task is aborted.
-    pub async fn run(self: Arc<Self>, handle: Arc<Handle>, context: Context) {
+    pub(crate) async fn run(self: Arc<Self>, handle: Arc<Handle>, context: Context) {
         let api: Api<KafkaTopic> = Api::namespaced(context.client.clone(), &handle.name.0);
         let mut in_flight = FuturesUnordered::new();
         loop {

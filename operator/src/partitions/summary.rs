@@ -15,7 +15,7 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The summary of a cluster's partitions that was last published to the metrics and the cluster status.
 #[derive(Default)]
-pub struct PublishedSummary {
+pub(crate) struct PublishedSummary {
     summary: Summary,
     at: Instant,
     /// When the current partition summary was last compared with the published summary.
@@ -28,7 +28,7 @@ impl PublishedSummary {
     /// Updates the metrics and wakes the cluster reconciler if the partition summary changed. Changes that
     /// only concern counts are published at most once per second, because every new topic and every partition
     /// that falls behind causes one. Offline partitions are published at once.
-    pub fn publish(
+    pub(crate) fn publish(
         &mut self,
         context: &Context,
         handle: &Handle,
@@ -60,7 +60,7 @@ impl PublishedSummary {
     }
 
     /// Returns when to check the partition summary for changes again if no event arrives.
-    pub fn next_check(&self) -> Option<Instant> {
+    pub(crate) fn next_check(&self) -> Option<Instant> {
         // Poll while partitions are moving. Brokers report the progress in their Lease renewals, which wake
         // no task.
         let moves = (self.summary.moving > 0).then(|| self.checked_at + PROGRESS_INTERVAL);

@@ -28,7 +28,7 @@ const PARTITIONS_READ_RETRY_DELAY: Duration = Duration::from_millis(250);
 /// Writes the KafkaPartitions objects that the controller changed, each by compare-and-swap. If a topic's new
 /// partitions span several objects (`runs`), these objects are written in order, so that a conflict or a
 /// crash leaves no gap in the partition numbers.
-pub async fn write_all(
+pub(crate) async fn write_all(
     context: &Context,
     handle: &Handle,
     cluster: &KafkaCluster,
@@ -51,7 +51,7 @@ pub async fn write_all(
 }
 
 /// Returns whether no write was stored, and a quota or policy refused at least one.
-pub fn is_refused(results: &[Result<(), Error>]) -> bool {
+pub(crate) fn is_refused(results: &[Result<(), Error>]) -> bool {
     !results.iter().any(Result::is_ok)
         && results.iter().any(|result| matches!(result, Err(Error::Refused(_))))
 }

@@ -18,7 +18,7 @@ use crate::api::with_timeout;
 
 /// The sender of a request.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Caller {
+pub(crate) enum Caller {
     /// A Kubernetes user, proxied by the API server.
     User(User),
     /// Another replica of this operator, which has already authorized its user.
@@ -27,7 +27,7 @@ pub enum Caller {
 
 /// A user that the API server has authenticated.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct User {
+pub(crate) struct User {
     name: String,
     uid: Option<String>,
     groups: Vec<String>,
@@ -36,7 +36,7 @@ pub struct User {
 
 /// The API server's front proxy config: its client certificate, and the headers that identify the user.
 #[derive(Debug)]
-pub struct FrontProxy {
+pub(crate) struct FrontProxy {
     clients: ClientVerifier,
     /// Common names that the API server's client certificate may have. An empty list allows any name.
     names: Vec<String>,
@@ -48,7 +48,7 @@ pub struct FrontProxy {
 
 impl FrontProxy {
     /// Parses the ConfigMap `extension-apiserver-authentication`.
-    pub fn read(data: &BTreeMap<String, String>) -> Result<Self, String> {
+    pub(crate) fn read(data: &BTreeMap<String, String>) -> Result<Self, String> {
         let list = |name: &str| match data.get(name).filter(|text| !text.is_empty()) {
             Some(text) => serde_json::from_str::<Option<Vec<String>>>(text)
                 .map(Option::unwrap_or_default)
@@ -100,7 +100,7 @@ impl FrontProxy {
 }
 
 /// Identifies the caller from a request's headers and the connection's client certificates.
-pub fn identify(
+pub(crate) fn identify(
     credentials: &Credentials,
     peer_certificates: &[CertificateDer<'_>],
     headers: &HeaderMap,
@@ -115,7 +115,7 @@ pub fn identify(
 }
 
 /// Checks with a SubjectAccessReview that the user may read a metric in a namespace.
-pub async fn authorize(
+pub(crate) async fn authorize(
     client: &Client,
     user: &User,
     namespace: &str,

@@ -31,7 +31,7 @@ use crate::context::Context;
 use crate::secrets::text;
 
 /// Annotation on the metrics server's Secret that holds the address and port of the leading operator replica.
-pub const LEADER_ADDRESS: &str = "milena.dev/working-replica";
+pub(crate) const LEADER_ADDRESS: &str = "milena.dev/working-replica";
 /// Polling interval for the Secret, the APIService and the API server's certificates.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(15);
 /// Delay after a failure, or while the CA is missing.
@@ -40,7 +40,7 @@ const REFRESH_RETRY_DELAY: Duration = Duration::from_secs(1);
 type Failure = Box<dyn Error + Send + Sync>;
 
 /// The certificates that one operator replica presents and trusts when it serves external metrics.
-pub struct Credentials {
+pub(crate) struct Credentials {
     pub server: Arc<ServerConfig>,
     /// TLS client config for connections to the leading operator replica.
     pub client: Arc<ClientConfig>,
@@ -49,23 +49,23 @@ pub struct Credentials {
 }
 
 /// Returns the name of the external metrics server's Service and Secret, which the Helm chart creates.
-pub fn object_name(context: &Context) -> String {
+pub(crate) fn object_name(context: &Context) -> String {
     format!("{}-scaling", context.lease.1)
 }
 
 /// Returns the host name that the API server expects in the external metrics server's certificate.
-pub fn host_name(context: &Context) -> String {
+pub(crate) fn host_name(context: &Context) -> String {
     format!("{}.{}.svc", object_name(context), context.lease.0)
 }
 
 /// Returns the API for Secrets in the operator's namespace.
-pub fn secrets(context: &Context) -> Api<Secret> {
+pub(crate) fn secrets(context: &Context) -> Api<Secret> {
     Api::namespaced(context.client.clone(), &context.lease.0)
 }
 
 /// Keeps the metrics server's TLS credentials in `current` up to date until the operator stops. While the API
 /// server is down, the last credentials are kept.
-pub async fn keep_refreshed(
+pub(crate) async fn keep_refreshed(
     context: Context,
     own_address: SocketAddr,
     current: watch::Sender<Option<Arc<Credentials>>>,

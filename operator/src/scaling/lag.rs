@@ -35,7 +35,7 @@ use crate::state::Clusters;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Returns the lag as a Kubernetes quantity, for an autoscaler in `namespace`.
-pub async fn find(
+pub(crate) async fn find(
     context: &Context,
     clusters: &Clusters,
     namespace: &str,

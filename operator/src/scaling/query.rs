@@ -16,7 +16,7 @@ const MIN_HASH_DIGITS: usize = 16;
 
 /// A supported metric.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Metric {
+pub(crate) enum Metric {
     /// The number of records that a group has not consumed.
     Records,
     /// The age of the oldest unconsumed record.
@@ -24,9 +24,9 @@ pub enum Metric {
 }
 
 impl Metric {
-    pub const ALL: [Self; 2] = [Self::Records, Self::Seconds];
+    pub(crate) const ALL: [Self; 2] = [Self::Records, Self::Seconds];
 
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Records => "milena_consumer_group_lag",
             Self::Seconds => "milena_consumer_group_lag_seconds",
@@ -36,7 +36,7 @@ impl Metric {
 
 /// The endpoint that a path refers to.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Route<'a> {
+pub(crate) enum Route<'a> {
     /// The OpenAPI document. It is served because the Kubernetes API server would otherwise keep requesting
     /// it.
     OpenApi,
@@ -49,7 +49,7 @@ pub enum Route<'a> {
 }
 
 impl<'a> Route<'a> {
-    pub fn of(path: &'a str) -> Result<Self, ErrorResponse> {
+    pub(crate) fn of(path: &'a str) -> Result<Self, ErrorResponse> {
         let is_name = |name: &str| {
             !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
         };
@@ -75,7 +75,7 @@ impl<'a> Route<'a> {
 
 /// A parsed label selector.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Query {
+pub(crate) struct Query {
     pub group: GroupName,
     /// Name of the KafkaCluster. None selects the only cluster in the namespace.
     pub cluster: Option<String>,
@@ -92,7 +92,7 @@ pub struct Query {
 
 impl Query {
     /// Parses a URL query string.
-    pub fn parse(query: &str) -> Result<Self, ErrorResponse> {
+    pub(crate) fn parse(query: &str) -> Result<Self, ErrorResponse> {
         let selector = form_urlencoded::parse(query.as_bytes()).find(|(name, _)| name == "labelSelector");
         Self::of_selector(&selector.unwrap_or_default().1)
             .map_err(|why| ErrorResponse::new(StatusCode::BAD_REQUEST, why))

@@ -26,7 +26,7 @@ const RELAY_TIMEOUT: Duration = Duration::from_secs(15);
 const MAX_RELAYED_BYTES: usize = 1 << 20;
 
 /// Relays a request to the leader, and returns the status and body of the response.
-pub async fn relay_to_leader(
+pub(crate) async fn relay_to_leader(
     context: &Context,
     credentials: &Credentials,
     uri: &Uri,

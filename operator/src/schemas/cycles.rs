@@ -9,7 +9,7 @@ use milena_reasons::Reason;
 
 /// Returns the schemas that are part of a cycle, each with its rejection. `objects` must have distinct
 /// subjects.
-pub fn reject_cycles<'a>(objects: &[&'a KafkaSchema]) -> Vec<(&'a KafkaSchema, Outcome)> {
+pub(crate) fn reject_cycles<'a>(objects: &[&'a KafkaSchema]) -> Vec<(&'a KafkaSchema, Outcome)> {
     let by_subject: HashMap<String, &KafkaSchema> = objects.iter().map(|one| (one.subject(), *one)).collect();
     let follows = |one: &'a KafkaSchema| one.spec.references.iter().filter(|used| used.version.is_none());
     let leads_to = |first: &'a str, goal: &str| {

@@ -33,7 +33,7 @@ const ACCESS_BACKOFF: ExponentialBuilder = ExponentialBuilder::new()
 /// Creates a RoleBinding that gives the operator access to the Secrets in a cluster's namespace, unless it
 /// already has access. Returns `Ok` even if the operator may not create the binding, because later requests
 /// for Secrets then fail and report the problem.
-pub async fn obtain(context: &Context, cluster: &Owner) -> Result<(), Error> {
+pub(crate) async fn obtain(context: &Context, cluster: &Owner) -> Result<(), Error> {
     let namespace = &cluster.namespace;
     if has_access(&context.client, namespace).await? {
         return Ok(());
@@ -93,7 +93,7 @@ async fn delete_if_of_another_installation(
 /// read and delete the cluster's backup Secrets. It does so by adding the backup Secret as a second owner of
 /// the RoleBinding that grants the access. Each cluster has its own binding, so deleting one cluster does not
 /// affect another.
-pub async fn add_backup_owner(context: &Context, copies: &Owner) -> Result<(), Error> {
+pub(crate) async fn add_backup_owner(context: &Context, copies: &Owner) -> Result<(), Error> {
     if matches!(context.scope, Scope::Only(_)) {
         return Ok(());
     }
@@ -113,7 +113,7 @@ pub async fn add_backup_owner(context: &Context, copies: &Owner) -> Result<(), E
 
 /// Waits until the operator has access to the namespace's Secrets. The RoleBinding that grants the access may
 /// be created by another operator replica.
-pub async fn wait_until_granted(client: &Client, namespace: &str) {
+pub(crate) async fn wait_until_granted(client: &Client, namespace: &str) {
     let mut waits = ACCESS_BACKOFF.build();
     while !matches!(has_access(client, namespace).await, Ok(true)) {
         sleep(waits.next().unwrap_or_default()).await;

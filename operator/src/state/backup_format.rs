@@ -20,19 +20,19 @@ const REQUESTS: [&str; 5] =
 const LONGEST_KEY: usize = 253;
 
 /// Returns the Secret key for a resource.
-pub fn key(plural: &str, name: &str) -> String {
+pub(crate) fn key(plural: &str, name: &str) -> String {
     let key = format!("{plural}.{name}");
     if key.len() <= LONGEST_KEY { key } else { format!("{plural}.{:016x}", fnv1a(name.as_bytes())) }
 }
 
 /// Serializes a KafkaCluster.
-pub fn of_cluster(cluster: &KafkaCluster) -> String {
+pub(crate) fn of_cluster(cluster: &KafkaCluster) -> String {
     text(cluster, &cluster.spec, &BTreeMap::new(), cluster.carried_out())
 }
 
 /// Serializes a KafkaTopic with its topic id. If the spec asks for an impossible change, such as fewer
 /// partitions or a new topic name, the backup has the topic's actual value instead.
-pub fn of_topic(topic: &KafkaTopic) -> String {
+pub(crate) fn of_topic(topic: &KafkaTopic) -> String {
     let mut spec = topic.spec.clone();
     topic.cluster_name().clone_into(&mut spec.cluster);
     let status = topic.status.as_ref();
@@ -48,7 +48,7 @@ pub fn of_topic(topic: &KafkaTopic) -> String {
 }
 
 /// Serializes a KafkaUser.
-pub fn of_user(user: &KafkaUser) -> String {
+pub(crate) fn of_user(user: &KafkaUser) -> String {
     let mut spec = user.spec.clone();
     if user.unapplied_spec().is_some() {
         user.cluster_name().clone_into(&mut spec.cluster);

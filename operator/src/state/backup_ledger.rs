@@ -18,14 +18,14 @@ use crate::secrets::Component;
 const MAX_SECRET_BYTES: usize = 128 * 1024;
 
 /// Pending changes to the backup Secrets, by key: the new content, or None to remove the entry.
-pub type Changes = BTreeMap<String, Option<String>>;
+pub(crate) type Changes = BTreeMap<String, Option<String>>;
 
 /// The plural resource name and the name of an object.
-pub type Name = (String, String);
+pub(crate) type Name = (String, String);
 
 /// The state of one cluster's backup Secrets.
 #[derive(Debug, Default)]
-pub struct Ledger {
+pub(crate) struct Ledger {
     /// Whether this operator replica writes the Secrets that back up the custom resources. Changes are not
     /// tracked otherwise.
     is_open: bool,
@@ -54,7 +54,7 @@ struct StoredEntry {
 
 /// An object that was created for the cluster or one of its users.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Owned {
+pub(crate) struct Owned {
     /// Which owners the object should have.
     pub part: OwnerPolicy,
     /// The UIDs of the object's current owners.
@@ -64,7 +64,7 @@ pub struct Owned {
 /// The owner references that an object should have. The first of the Secrets that back up the custom
 /// resources is an extra owner of most objects, so that deleting the CRDs does not garbage collect them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum OwnerPolicy {
+pub(crate) enum OwnerPolicy {
     /// The object is owned by the KafkaCluster and the first backup Secret. This applies to most objects.
     Ordinary,
     /// The object is kept as long as the brokers' volumes. If they are deleted with the cluster, it is owned
@@ -105,7 +105,7 @@ impl Owned {
 impl Ledger {
     /// Starts tracking the changes that must be written to the backup Secrets. `there` lists their existing
     /// entries, each as the number of its Secret, its key and its content.
-    pub fn open(&mut self, there: impl IntoIterator<Item = (u32, String, String)>) {
+    pub(crate) fn open(&mut self, there: impl IntoIterator<Item = (u32, String, String)>) {
         let stored = |(secret, key, text): (u32, String, String)| {
             (key, StoredEntry { secret, hash: Some(fnv1a(text.as_bytes())), bytes: text.len() })
         };
@@ -115,19 +115,19 @@ impl Ledger {
     }
 
     /// Stops tracking changes, because another replica is the leader or the backup Secrets are gone.
-    pub fn close(&mut self) {
+    pub(crate) fn close(&mut self) {
         (self.is_open, self.stored, self.due) = (false, BTreeMap::new(), Changes::new());
         self.watched = None;
     }
 
     /// Returns whether this operator replica writes the backup Secrets.
-    pub fn is_open(&self) -> bool {
+    pub(crate) fn is_open(&self) -> bool {
         self.is_open
     }
 
     /// Queues a custom resource's current content for the backup Secrets, unless they already have it. `text`
     /// is None if the resource was deleted.
-    pub fn record(&mut self, key: String, text: Option<String>) {
+    pub(crate) fn record(&mut self, key: String, text: Option<String>) {
         if !self.is_open {
             return;
         }
@@ -146,7 +146,7 @@ impl Ledger {
     /// Brings the backup in line with `listed`, the custom resources that were listed after [`Ledger::open`].
     /// Removes the backup entries of all other resources, except for the entry with the key `unlisted`.
     /// Changes that a watch has delivered since `open` take precedence over the list.
-    pub fn record_listed(&mut self, mut listed: Changes, unlisted: &str) {
+    pub(crate) fn record_listed(&mut self, mut listed: Changes, unlisted: &str) {
         let watched = self.watched.take().unwrap_or_default();
         for key in self.stored.keys().filter(|key| *key != unlisted) {
             listed.entry(key.clone()).or_default();
@@ -157,13 +157,13 @@ impl Ledger {
     }
 
     /// Returns whether any write to a backup Secret is pending.
-    pub fn has_due(&self) -> bool {
+    pub(crate) fn has_due(&self) -> bool {
         !self.due.is_empty()
     }
 
     /// Takes the pending changes, grouped by backup Secret. An existing entry stays in its Secret, and a new
     /// entry goes to the first Secret with free space.
-    pub fn take(&mut self) -> BTreeMap<u32, Changes> {
+    pub(crate) fn take(&mut self) -> BTreeMap<u32, Changes> {
         let mut bytes: BTreeMap<u32, usize> = BTreeMap::new();
         for stored in self.stored.values() {
             *bytes.entry(stored.secret).or_default() += stored.bytes;
@@ -186,7 +186,7 @@ impl Ledger {
     }
 
     /// Records a successful write to a backup Secret.
-    pub fn wrote(&mut self, secret: u32, changes: Changes) {
+    pub(crate) fn wrote(&mut self, secret: u32, changes: Changes) {
         for (key, text) in changes {
             if self.due.get(&key) == Some(&text) {
                 self.due.remove(&key);
@@ -204,7 +204,7 @@ impl Ledger {
 
     /// Queues the changes of a failed write to a backup Secret again, except for keys that already have a
     /// newer pending change.
-    pub fn failed(&mut self, changes: Changes) {
+    pub(crate) fn failed(&mut self, changes: Changes) {
         for (key, text) in changes {
             self.due.entry(key).or_insert(text);
         }
@@ -212,7 +212,7 @@ impl Ledger {
 
     /// Tracks the owners of an object that was created for the cluster or for a KafkaUser. `metadata` is None
     /// if the object was deleted.
-    pub fn record_metadata(&mut self, plural: &str, name: &str, metadata: Option<&ObjectMeta>) {
+    pub(crate) fn record_metadata(&mut self, plural: &str, name: &str, metadata: Option<&ObjectMeta>) {
         let key = (plural.to_owned(), name.to_owned());
         let owned = metadata.and_then(|metadata| Owned::of(plural, metadata));
         match owned {
@@ -226,35 +226,35 @@ impl Ledger {
     }
 
     /// Returns whether the object with this UID owns a StatefulSet.
-    pub fn owns_brokers(&self, uid: &str) -> bool {
+    pub(crate) fn owns_brokers(&self, uid: &str) -> bool {
         let mut sets = self.owned.iter().filter(|((plural, _), _)| plural == "statefulsets");
         sets.any(|(_, set)| set.owners.iter().any(|owner| owner == uid))
     }
 
     /// Iterates over the objects that were created for the cluster or its KafkaUsers, with their current and
     /// desired owners.
-    pub fn owned(&self) -> impl Iterator<Item = (&Name, &Owned)> {
+    pub(crate) fn owned(&self) -> impl Iterator<Item = (&Name, &Owned)> {
         self.owned.iter()
     }
 }
 
 impl State {
     /// Queues a KafkaTopic, or its deletion, for the backup Secrets.
-    pub fn back_up_topic(&mut self, name: &str, topic: Option<&KafkaTopic>) {
+    pub(crate) fn back_up_topic(&mut self, name: &str, topic: Option<&KafkaTopic>) {
         if self.backup.is_open() {
             self.backup.record(backup_format::key("kafkatopics", name), topic.map(backup_format::of_topic));
         }
     }
 
     /// Queues a KafkaUser, or its deletion, for the backup Secrets.
-    pub fn back_up_user(&mut self, name: &str, user: Option<&KafkaUser>) {
+    pub(crate) fn back_up_user(&mut self, name: &str, user: Option<&KafkaUser>) {
         if self.backup.is_open() {
             self.backup.record(backup_format::key("kafkausers", name), user.map(backup_format::of_user));
         }
     }
 
     /// Queues the KafkaCluster for the backup Secrets.
-    pub fn back_up_cluster(&mut self, cluster: &KafkaCluster) {
+    pub(crate) fn back_up_cluster(&mut self, cluster: &KafkaCluster) {
         self.backup.had_cluster = true;
         if self.backup.is_open() {
             self.backup.record(

@@ -7,17 +7,17 @@ use serde_json::Value;
 use super::State;
 
 /// EndpointSlice label that names its Service.
-pub const SERVICE_NAME_LABEL: &str = "kubernetes.io/service-name";
+pub(crate) const SERVICE_NAME_LABEL: &str = "kubernetes.io/service-name";
 
 /// Returns the name of the port that routes to one broker.
-pub fn broker_port(broker: i32) -> String {
+pub(crate) fn broker_port(broker: i32) -> String {
     format!("tcp-broker-{broker}")
 }
 
 impl State {
     /// Returns whether a Service has a port for the broker, but the operator's EndpointSlices route it only to
     /// other brokers. A Service without any slice belongs to a removed listener.
-    pub fn lacks_external_route(&self, broker: i32) -> bool {
+    pub(crate) fn lacks_external_route(&self, broker: i32) -> bool {
         let port = broker_port(broker);
         self.owned_of("services").any(|service| {
             let name = service.name_any();

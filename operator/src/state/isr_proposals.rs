@@ -21,7 +21,7 @@ type Outcomes = UnboundedSender<(u64, bool)>;
 
 /// The queued proposals of one cluster.
 #[derive(Default)]
-pub struct IsrProposals {
+pub(crate) struct IsrProposals {
     by_chunk: BTreeMap<u32, Vec<Queued>>,
     /// The last position that was given to a proposal.
     last_position: u64,
@@ -31,7 +31,7 @@ pub struct IsrProposals {
 
 impl IsrProposals {
     /// Queues a proposal, or refuses it if its partition is unknown.
-    pub fn add(&mut self, controller: &Controller, proposal: Proposal, outcomes: &Outcomes) {
+    pub(crate) fn add(&mut self, controller: &Controller, proposal: Proposal, outcomes: &Outcomes) {
         self.last_position += 1;
         match controller.chunk_of(proposal.key).map(|chunk| self.by_chunk.entry(chunk).or_default()) {
             Some(queue) if queue.len() < MAX_QUEUED => {
@@ -42,7 +42,7 @@ impl IsrProposals {
     }
 
     /// Responds to the proposals that the stored state of an object decides, without waiting for the reconcile's other writes.
-    pub fn resolve(&mut self, chunk: u32, stored: &KafkaPartitionsSpec) {
+    pub(crate) fn resolve(&mut self, chunk: u32, stored: &KafkaPartitionsSpec) {
         if let Some(queue) = self.by_chunk.get_mut(&chunk) {
             queue.retain(|proposal| !proposal.resolve(Some(stored)));
         }
@@ -50,7 +50,7 @@ impl IsrProposals {
 
     /// Responds to all decided proposals, and returns up to `limit` objects to write for the others. Objects that have
     /// waited longest come first, so each collects as many proposals as possible for one write.
-    pub fn next_chunks(&mut self, controller: &Controller, limit: usize) -> Vec<u32> {
+    pub(crate) fn next_chunks(&mut self, controller: &Controller, limit: usize) -> Vec<u32> {
         let mut waiting = Vec::new();
         self.stuck.clear();
         self.by_chunk.retain(|chunk, queue| {
@@ -79,12 +79,12 @@ impl IsrProposals {
 
     /// Returns whether a connection has a proposal whose writes keep failing, or that is ahead of the operator's watch.
     /// Progress on other objects must not keep that leader waiting.
-    pub fn is_stuck(&self, connection: &Outcomes) -> bool {
+    pub(crate) fn is_stuck(&self, connection: &Outcomes) -> bool {
         self.stuck.iter().any(|stuck| stuck.same_channel(connection))
     }
 
     /// Adds the proposals to an object that is about to be written. The controller's own changes win.
-    pub fn apply(&self, chunk: u32, spec: &mut KafkaPartitionsSpec) {
+    pub(crate) fn apply(&self, chunk: u32, spec: &mut KafkaPartitionsSpec) {
         for proposal in self.by_chunk.get(&chunk).into_iter().flatten() {
             if proposal.applies_to(spec) {
                 spec.partitions.insert(proposal.key.clone(), proposal.new.clone());

@@ -17,11 +17,11 @@ use super::State;
 use crate::ownership::ForeignMetadata;
 
 /// Maximum number of independent objects written concurrently.
-pub const CONCURRENT_WRITES: usize = 4;
+pub(crate) const CONCURRENT_WRITES: usize = 4;
 
 /// The last seen metadata of one cluster's KafkaPartitions objects.
 #[derive(Debug, Default)]
-pub struct ChunkIndex {
+pub(crate) struct ChunkIndex {
     known: BTreeMap<u32, ChunkMetadata>,
 }
 
@@ -41,25 +41,25 @@ struct ChunkMetadata {
 
 impl ChunkIndex {
     /// Returns the number of KafkaPartitions objects.
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.known.len()
     }
 
     /// Returns the last seen resourceVersion of a KafkaPartitions object.
-    pub fn version(&self, chunk: u32) -> Option<String> {
+    pub(crate) fn version(&self, chunk: u32) -> Option<String> {
         self.known.get(&chunk).map(|known| known.version.clone())
     }
 }
 
 /// For each KafkaPartitions write that the controller has planned, in order: the resourceVersion that the
 /// object must still have, or None if the object is not known to exist.
-pub type Versions = Vec<Option<String>>;
+pub(crate) type Versions = Vec<Option<String>>;
 
 impl State {
     /// Returns the controller's next writes and the KafkaPartitions versions that they are based on. They are
     /// captured together, because a watch may deliver a newer version before the write, which an old decision
     /// must not overwrite (safety rule 1).
-    pub fn plan(&mut self, now: Timestamp) -> (Plan, Versions) {
+    pub(crate) fn plan(&mut self, now: Timestamp) -> (Plan, Versions) {
         let mut plan = self.controller.plan(now);
         // Take only as many objects as are written at once, because the next election waits for them.
         let proposed = self.proposals.next_chunks(&self.controller, CONCURRENT_WRITES);
@@ -77,7 +77,7 @@ impl State {
     /// Returns the Kafka cluster id. The first of these applies: the KafkaCluster's annotation, the id
     /// recorded in KafkaPartitions objects (which an earlier KafkaCluster may have left), or the
     /// KafkaCluster's default id.
-    pub fn cluster_id(&self) -> Option<String> {
+    pub(crate) fn cluster_id(&self) -> Option<String> {
         let cluster = self.cluster.as_ref()?;
         let left = || self.objects.known.values().find_map(|known| known.cluster_id.clone());
         named_cluster_id(cluster.annotations()).or_else(left).or_else(|| cluster.cluster_id())
@@ -97,7 +97,7 @@ impl State {
     }
 
     /// Returns the annotations for a KafkaPartitions object that is being written, and other tools' labels.
-    pub fn metadata_of(&self, write: &ChunkWrite) -> ObjectMeta {
+    pub(crate) fn metadata_of(&self, write: &ChunkWrite) -> ObjectMeta {
         let known = self.objects.known.get(&write.chunk).filter(|_| !write.create);
         let all = [
             (names::OWN_UID, known.and_then(|known| known.uid.clone())),
@@ -110,14 +110,14 @@ impl State {
     }
 
     /// Stores a KafkaPartitions object from a response, unless it was deleted since.
-    pub fn apply_chunk_response(&mut self, response: KafkaPartitions) {
+    pub(crate) fn apply_chunk_response(&mut self, response: KafkaPartitions) {
         if !self.is_deleted_since(&response.metadata) {
             self.apply_chunk(response);
         }
     }
 
     /// Stores a KafkaPartitions object, unless a newer version is cached.
-    pub fn apply_chunk(&mut self, mut object: KafkaPartitions) {
+    pub(crate) fn apply_chunk(&mut self, mut object: KafkaPartitions) {
         let Some(chunk) = names::chunk_of_object(&object.spec.cluster, &object.name_any()) else { return };
         object.hold_if_copy();
         let known = ChunkMetadata {
@@ -142,7 +142,7 @@ impl State {
     }
 
     /// Removes a deleted or missing KafkaPartitions object.
-    pub fn remove_chunk(&mut self, cluster: &str, name: &str, version: Option<&str>) {
+    pub(crate) fn remove_chunk(&mut self, cluster: &str, name: &str, version: Option<&str>) {
         let Some(chunk) = names::chunk_of_object(cluster, name) else { return };
         let newer = |last: &ChunkMetadata| version.is_some_and(|gone| number(gone) < number(&last.version));
         if self.objects.known.get(&chunk).is_some_and(newer) {
@@ -153,7 +153,7 @@ impl State {
     }
 
     /// Passes the brokers' reports about restored resources to the controller.
-    pub fn apply_rollback_reports(&mut self) {
+    pub(crate) fn apply_rollback_reports(&mut self) {
         let Some(cluster) = &self.cluster else {
             return self.controller.apply_rollback_report(RollbackReport::default(), true);
         };
@@ -165,7 +165,7 @@ impl State {
     }
 
     /// Stores the KafkaCluster, or None if it was deleted.
-    pub fn set_cluster(&mut self, requested: Option<Arc<KafkaCluster>>) {
+    pub(crate) fn set_cluster(&mut self, requested: Option<Arc<KafkaCluster>>) {
         self.accepted = requested.as_ref().and_then(|cluster| cluster.accepted(self.accepted.take()));
         self.cluster = requested.as_ref().map(|cluster| Arc::new(cluster.in_effect(self.accepted.as_ref())));
         self.requested = requested;

@@ -9,7 +9,7 @@ use super::State;
 
 /// The state of topics, partitions and brokers that the cluster status reports.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Summary {
+pub(crate) struct Summary {
     /// Number of topics.
     pub topics: i32,
     /// Number of partitions.
@@ -78,7 +78,7 @@ pub struct Summary {
 }
 
 /// Computes the summary from the cached state.
-pub fn summarize(state: &State) -> Summary {
+pub(crate) fn summarize(state: &State) -> Summary {
     let summary = state.controller.summary();
     let size = |count: usize| i32::try_from(count).unwrap_or(i32::MAX);
     let brokers = state.cluster.as_ref().map(|cluster| cluster.spec.broker_ids()).unwrap_or_default();

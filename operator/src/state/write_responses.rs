@@ -54,20 +54,20 @@ impl Deletions {
 
 impl State {
     /// Returns whether the object that a write returned has been deleted since that write.
-    pub fn is_deleted_since(&self, response: &ObjectMeta) -> bool {
+    pub(crate) fn is_deleted_since(&self, response: &ObjectMeta) -> bool {
         let known = response.uid.as_ref().zip(response.resource_version.as_ref());
         known.is_some_and(|(uid, version)| self.deletions.is_deleted_after(uid, version))
     }
 
     /// Stores the response to a KafkaCluster write.
-    pub fn apply_cluster_response(&mut self, response: KafkaCluster) {
+    pub(crate) fn apply_cluster_response(&mut self, response: KafkaCluster) {
         if self.cluster.as_deref().is_some_and(|known| is_same_or_newer(&response, known)) {
             self.set_cluster(Some(Arc::new(response)));
         }
     }
 
     /// Puts an accepted spec into effect. `response` is the KafkaCluster if its annotation was written.
-    pub fn accept(&mut self, accepted: Accepted<KafkaClusterSpec>, response: Option<KafkaCluster>) {
+    pub(crate) fn accept(&mut self, accepted: Accepted<KafkaClusterSpec>, response: Option<KafkaCluster>) {
         if let Some(response) = response {
             self.apply_cluster_response(response);
         }
@@ -85,7 +85,7 @@ impl State {
     /// Caches the KafkaCluster that a status write returned, unless its spec is newer than the cached spec.
     /// Only the watch may update the spec, because the watch may still deliver older specs, and they must be
     /// seen in order.
-    pub fn apply_status_response(&mut self, response: KafkaCluster) {
+    pub(crate) fn apply_status_response(&mut self, response: KafkaCluster) {
         if let Some(known) = &mut self.cluster
             && is_same_or_newer(&response, known)
             && known.metadata.generation == response.metadata.generation
@@ -96,14 +96,14 @@ impl State {
     }
 
     /// Stores the response to a KafkaUser write.
-    pub fn apply_user_response(&mut self, response: KafkaUser) {
+    pub(crate) fn apply_user_response(&mut self, response: KafkaUser) {
         if self.users.get(&response.name_any()).is_some_and(|known| is_same_or_newer(&response, known)) {
             self.apply_user(response);
         }
     }
 
     /// Stores the response for an owned object, which may be new.
-    pub fn apply_owned_response(&mut self, name: OwnedName, response: DynamicObject) {
+    pub(crate) fn apply_owned_response(&mut self, name: OwnedName, response: DynamicObject) {
         let is_old = self.owned.get(&name).is_some_and(|known| version_of(&**known) > version_of(&response));
         if !is_old && !self.is_deleted_since(&response.metadata) {
             self.owned.insert(name, Arc::new(response));
@@ -111,7 +111,7 @@ impl State {
     }
 
     /// Stores the response for a Secret, which may be new.
-    pub fn apply_secret_response(&mut self, name: String, response: SecretMetadata) {
+    pub(crate) fn apply_secret_response(&mut self, name: String, response: SecretMetadata) {
         let is_old = self.secrets.get(&name).is_some_and(|known| known.is_newer_than(&response.version));
         if !is_old && !self.deletions.is_deleted_after(&response.uid, &response.version) {
             self.secrets.insert(name, response);

@@ -21,7 +21,7 @@ use crate::ownership::{Claim, Owner};
 use crate::secrets::{Component, DesiredSecret, POLL_INTERVAL, SecretMetadata, Secrets, text};
 
 /// The cluster CA as last read.
-pub struct Signer {
+pub(crate) struct Signer {
     /// The CA, or why it is unusable.
     pub authority: Result<Authority, String>,
     /// Whether a listener does not accept this CA yet. Replacing a user's certificate would then lock it out.
@@ -33,7 +33,7 @@ pub struct Signer {
 
 impl Signer {
     /// Reads the CA. `known` has the cluster's watched Secrets.
-    pub async fn load(
+    pub(crate) async fn load(
         context: &Context,
         cluster: &Owner,
         known: &BTreeMap<String, SecretMetadata>,
@@ -52,7 +52,7 @@ impl Signer {
     }
 
     /// Returns whether the CA must be read again.
-    pub fn is_outdated(&self, cluster: &Owner, known: &BTreeMap<String, SecretMetadata>) -> bool {
+    pub(crate) fn is_outdated(&self, cluster: &Owner, known: &BTreeMap<String, SecretMetadata>) -> bool {
         self.authority.is_err()
             || self.next_check <= Instant::now()
             || self.versions != versions(cluster, known)
@@ -76,13 +76,13 @@ async fn is_accepted(context: &Context, cluster: &Owner, authority: &Authority) 
 }
 
 /// Returns a fingerprint of the CA bundle and, if the bundle has several CAs, of the CA that signs.
-pub fn ca_fingerprint(authority: &Authority) -> String {
+pub(crate) fn ca_fingerprint(authority: &Authority) -> String {
     let signer = Some(authority.own_certificates()).filter(|own| *own != authority.anchors());
     format!("{:016x}", fnv1a([authority.certificates(), signer.unwrap_or_default()].concat().as_bytes()))
 }
 
 /// Writes a Secret with a new certificate and key, or adopts a restored Secret. Returns its metadata.
-pub async fn issue(
+pub(crate) async fn issue(
     secrets: &Secrets<'_>,
     owner: &Owner,
     user: &KafkaUser,

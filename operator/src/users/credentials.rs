@@ -19,7 +19,7 @@ use crate::secrets::{SecretMetadata, Secrets};
 
 /// Where each user's entry in the credentials Secret came from, without its content.
 #[derive(Debug, Default)]
-pub struct Entries {
+pub(crate) struct Entries {
     version: String,
     /// For each user's entry in the credentials Secret, the name and version of the password Secret that the
     /// entry was derived from. The value is None if a broker wrote the entry.
@@ -27,7 +27,7 @@ pub struct Entries {
 }
 
 /// Reads the users' entries in the credentials Secret, and creates the Secret if it does not exist.
-pub async fn load(context: &Context, cluster: &Owner) -> Result<Entries, Error> {
+pub(crate) async fn load(context: &Context, cluster: &Owner) -> Result<Entries, Error> {
     let secrets = Secrets::new(context, &cluster.namespace);
     let name = names::credentials_secret(&cluster.cluster);
     match secrets.get(&name).await? {
@@ -52,18 +52,22 @@ impl Entries {
     }
 
     /// Returns the resourceVersion of the Secret.
-    pub fn version(&self) -> &str {
+    pub(crate) fn version(&self) -> &str {
         &self.version
     }
 
     /// Returns the name and version of the Secret that a user's entry was derived from.
-    pub fn secret_of(&self, user: &str) -> Option<&str> {
+    pub(crate) fn secret_of(&self, user: &str) -> Option<&str> {
         self.made_from.get(&entry_key(user)?)?.as_deref()
     }
 
     /// Returns the keys of the operator's entries for users that no longer have a password. Entries written
     /// by brokers are never stale. A user that switches to a certificate keeps its password until it has one.
-    pub fn stale(&self, users: &[Arc<KafkaUser>], secrets: &BTreeMap<String, SecretMetadata>) -> Vec<String> {
+    pub(crate) fn stale(
+        &self,
+        users: &[Arc<KafkaUser>],
+        secrets: &BTreeMap<String, SecretMetadata>,
+    ) -> Vec<String> {
         let is_switching = |user: &KafkaUser| {
             let own =
                 secrets.get(&user.name_any()).filter(|secret| user.uid().as_ref() == Some(&secret.owner));
@@ -76,7 +80,7 @@ impl Entries {
     }
 
     /// Writes all changes in one patch. A value of None removes the entry.
-    pub async fn write(
+    pub(crate) async fn write(
         &mut self,
         context: &Context,
         cluster: &Owner,

@@ -14,7 +14,7 @@ const MAX_COMMON_NAME: usize = 64;
 
 /// The step to take for one user.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Step {
+pub(crate) enum Step {
     /// Nothing to do: the credentials are up to date, or the operator does not manage them.
     Settled,
     /// Delete the user's Secret, because the operator no longer manages its credentials.
@@ -35,7 +35,7 @@ pub enum Step {
 
 /// Why a user cannot authenticate.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct UserProblem {
+pub(crate) struct UserProblem {
     /// Condition reason.
     pub reason: Reason,
     /// A description of the problem and how to fix it.
@@ -44,18 +44,18 @@ pub struct UserProblem {
 
 impl UserProblem {
     /// Creates a problem report.
-    pub fn new(reason: Reason, message: String) -> Self {
+    pub(crate) fn new(reason: Reason, message: String) -> Self {
         Self { reason, message }
     }
 
     /// Returns the problem to report for a request that the API server or an admission webhook rejected.
-    pub fn of_error(error: &Error) -> Option<Self> {
+    pub(crate) fn of_error(error: &Error) -> Option<Self> {
         matches!(error, Error::Refused(_) | Error::Api(_))
             .then(|| Self::new(Reason::CredentialsNotUpdated, error.to_string()))
     }
 
     /// Returns the problem for a user whose cluster does not exist.
-    pub fn no_cluster(user: &KafkaUser) -> Self {
+    pub(crate) fn no_cluster(user: &KafkaUser) -> Self {
         let cluster = user.cluster_name();
         Self::new(
             Reason::ClusterNotFound,
@@ -69,22 +69,22 @@ fn kind(user: &KafkaUser) -> Option<UserAuthenticationType> {
 }
 
 /// Returns whether the user authenticates with a password.
-pub fn has_password(user: &KafkaUser) -> bool {
+pub(crate) fn has_password(user: &KafkaUser) -> bool {
     matches!(kind(user), Some(UserAuthenticationType::ScramSha256 | UserAuthenticationType::ScramSha512))
 }
 
 /// Returns whether the operator issues a certificate for the user.
-pub fn has_certificate(user: &KafkaUser) -> bool {
+pub(crate) fn has_certificate(user: &KafkaUser) -> bool {
     kind(user) == Some(UserAuthenticationType::Tls)
 }
 
 /// Returns whether the password comes from a user-provided Secret.
-pub fn has_password_reference(user: &KafkaUser) -> bool {
+pub(crate) fn has_password_reference(user: &KafkaUser) -> bool {
     has_password(user) && user.spec.authentication.as_ref().is_some_and(|how| how.password.is_some())
 }
 
 /// Returns the common name for the user's certificate, or None if the user name is not a plain common name.
-pub fn common_name(user: &KafkaUser) -> Option<String> {
+pub(crate) fn common_name(user: &KafkaUser) -> Option<String> {
     let name = user.user_name();
     let name = name.strip_prefix("CN=").unwrap_or(&name);
     let is_plain = !name.is_empty()
@@ -96,7 +96,7 @@ pub fn common_name(user: &KafkaUser) -> Option<String> {
 /// Decides what the operator must do next for a KafkaUser. `secret` is the Secret named after the user.
 /// `entry` identifies the version of the password Secret from which the user's entry in the credentials
 /// Secret was derived. `signer` is the CA's fingerprint.
-pub fn decide(
+pub(crate) fn decide(
     user: &KafkaUser,
     secret: Option<&SecretMetadata>,
     entry: Option<&str>,
@@ -137,7 +137,7 @@ pub fn decide(
 
 /// Returns whether a Secret's annotation says that the CA `signer` signed its certificate, and that no
 /// renewal is due.
-pub fn has_valid_certificate(secret: &SecretMetadata, signer: Option<&str>, now: i64) -> bool {
+pub(crate) fn has_valid_certificate(secret: &SecretMetadata, signer: Option<&str>, now: i64) -> bool {
     let note = secret.certificate.as_deref().and_then(|note| note.split_once(' '));
     note.is_some_and(|(renewal, by)| {
         Some(by) == signer && renewal.parse::<i64>().is_ok_and(|renewal| renewal > now)
@@ -146,6 +146,6 @@ pub fn has_valid_certificate(secret: &SecretMetadata, signer: Option<&str>, now:
 
 /// Returns `SECRET/RESOURCE_VERSION`, which identifies one version of a password Secret. A user's entry in
 /// the credentials Secret stores this string, to record which password it was derived from.
-pub fn version_of(secret: &str, version: &str) -> String {
+pub(crate) fn version_of(secret: &str, version: &str) -> String {
     format!("{secret}/{version}")
 }

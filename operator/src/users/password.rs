@@ -19,7 +19,7 @@ use crate::secrets::{Component, DesiredSecret, SecretMetadata, Secrets, text};
 const LENGTH: usize = 32;
 
 /// A new or changed password.
-pub struct NewPassword {
+pub(crate) struct NewPassword {
     /// Metadata of the user's Secret, which holds the password.
     pub secret: SecretMetadata,
     /// The key and content of the user's entry in the credentials Secret.
@@ -28,7 +28,7 @@ pub struct NewPassword {
 
 /// Creates the user's Secret, or computes the credentials entry for the password in it. Returns None if the
 /// user's Secret is unchanged and the existing entry is up to date (`is_current`).
-pub async fn sync_password(
+pub(crate) async fn sync_password(
     secrets: &Secrets<'_>,
     owner: &Owner,
     user: &KafkaUser,
@@ -73,7 +73,7 @@ pub async fn sync_password(
 
 /// Reads a password without the byte order mark and the trailing newline that editors add. Returns `None` if it is
 /// missing or empty. `written` is the Secret that the operator maintains for the user.
-pub fn read_password(
+pub(crate) fn read_password(
     secret: &Secret,
     key: &str,
     user: &KafkaUser,
@@ -120,7 +120,7 @@ async fn read_referenced_password(
 }
 
 /// Returns the `sasl.jaas.config` value for Java clients.
-pub fn jaas_config(user: &str, password: &str) -> String {
+pub(crate) fn jaas_config(user: &str, password: &str) -> String {
     let quoted = |text: &str| text.replace('\\', "\\\\").replace('"', "\\\"");
     format!(
         "org.apache.kafka.common.security.scram.ScramLoginModule required username=\"{}\" password=\"{}\";",

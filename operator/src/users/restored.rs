@@ -21,7 +21,7 @@ use crate::ownership::Owner;
 const RESTORED_FIELDS: [&str; 3] = ["authorization", "quotas", "quotasByClient"];
 
 /// Deletes each restored KafkaUser whose principal has a KafkaUser of its own.
-pub async fn adopt(
+pub(crate) async fn adopt(
     context: &Context,
     cluster: &Owner,
     users: &[&Arc<KafkaUser>],

@@ -17,7 +17,7 @@ use crate::context::Context;
 use crate::error::Error;
 
 /// Writes a user's status if it changed, and returns the updated object.
-pub async fn write(
+pub(crate) async fn write(
     context: &Context,
     user: Arc<KafkaUser>,
     verdict: Result<(), UserProblem>,
@@ -33,7 +33,7 @@ pub async fn write(
 }
 
 /// Builds the desired status.
-pub fn status(user: &KafkaUser, verdict: Result<(), UserProblem>) -> KafkaUserStatus {
+pub(crate) fn status(user: &KafkaUser, verdict: Result<(), UserProblem>) -> KafkaUserStatus {
     let has_secret = has_password(user) || has_certificate(user);
     let name = user.name_any();
     // `status.cluster` is cleared if the user's KafkaCluster no longer exists.

@@ -30,7 +30,7 @@ const KINDS: [(&str, &str, &str); 17] = [
 
 /// The tool that restores the objects.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Tool {
+pub(crate) enum Tool {
     /// Drops owner references, adds its own labels, and restores the managed fields.
     Velero,
     /// A GitOps tool. It applies the output of `kubectl get -o yaml` without the owner references, and so
@@ -41,18 +41,18 @@ pub enum Tool {
 }
 
 /// Returns the resource of a kind in [`KINDS`].
-pub fn resource(kind: &str) -> ApiResource {
+pub(crate) fn resource(kind: &str) -> ApiResource {
     let (api_version, _, plural) = KINDS.into_iter().find(|one| one.1 == kind).unwrap();
     let (group, version) = api_version.rsplit_once('/').unwrap_or(("", api_version));
     ApiResource::from_gvk_with_plural(&GroupVersionKind::gvk(group, version, kind), plural)
 }
 
-pub fn api(client: &Client, namespace: &str, kind: &str) -> Api<DynamicObject> {
+pub(crate) fn api(client: &Client, namespace: &str, kind: &str) -> Api<DynamicObject> {
     Api::namespaced_with(client.clone(), namespace, &resource(kind))
 }
 
 /// Returns every object of a namespace, in restore order.
-pub async fn take(client: &Client, namespace: &str) -> Vec<Value> {
+pub(crate) async fn take(client: &Client, namespace: &str) -> Vec<Value> {
     let mut all = Vec::new();
     for (api_version, kind, _) in KINDS {
         for object in api(client, namespace, kind).list(&ListParams::default()).await.unwrap() {
@@ -65,7 +65,7 @@ pub async fn take(client: &Client, namespace: &str) -> Vec<Value> {
 }
 
 /// Creates the objects in a namespace. Existing objects are left unchanged.
-pub async fn restore(client: &Client, namespace: &str, objects: &[Value], tool: Tool) {
+pub(crate) async fn restore(client: &Client, namespace: &str, objects: &[Value], tool: Tool) {
     for object in objects {
         let api = api(client, namespace, object["kind"].as_str().unwrap());
         let parameters = PostParams { field_manager: Some("restore".to_owned()), ..PostParams::default() };

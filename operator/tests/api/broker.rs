@@ -9,14 +9,14 @@ use tempfile::TempDir;
 use crate::operator::until;
 
 /// A broker process with its own loopback address, configured as in a pod.
-pub struct Broker {
+pub(crate) struct Broker {
     command: Command,
     process: Child,
     _directory: TempDir,
 }
 
 impl Broker {
-    pub fn start(kubeconfig: &str, id: u8) -> Self {
+    pub(crate) fn start(kubeconfig: &str, id: u8) -> Self {
         static NEXT_HOST: AtomicU8 = AtomicU8::new(10);
         let directory = TempDir::new().unwrap();
         let path = directory.path().join("kubeconfig");
@@ -37,12 +37,12 @@ impl Broker {
         Self { command, process, _directory: directory }
     }
 
-    pub fn signal(&self, name: &str) {
+    pub(crate) fn signal(&self, name: &str) {
         signal(&self.process, name);
     }
 
     /// Stops the process, and waits until the signal has taken effect.
-    pub async fn freeze(&self) {
+    pub(crate) async fn freeze(&self) {
         self.signal("-STOP");
         let path = format!("/proc/{}/status", self.process.id());
         until("the broker is stopped", async || {
@@ -51,12 +51,12 @@ impl Broker {
         .await;
     }
 
-    pub fn kill(&mut self) {
+    pub(crate) fn kill(&mut self) {
         let _ = self.process.kill();
         let _ = self.process.wait();
     }
 
-    pub fn restart(&mut self) {
+    pub(crate) fn restart(&mut self) {
         self.kill();
         self.process = self.command.spawn().unwrap();
     }
@@ -68,6 +68,6 @@ impl Drop for Broker {
     }
 }
 
-pub fn signal(process: &Child, name: &str) {
+pub(crate) fn signal(process: &Child, name: &str) {
     assert!(Command::new("kill").args([name, &process.id().to_string()]).status().unwrap().success());
 }

@@ -17,14 +17,14 @@ use tempfile::NamedTempFile;
 use crate::operator::until;
 
 /// A kube-controller-manager process, which is killed on drop.
-pub struct Controllers {
+pub(crate) struct Controllers {
     process: Child,
     _kubeconfig: NamedTempFile,
 }
 
 /// Returns whether `assets` has kube-controller-manager and helm. If not, the test is skipped, or fails in
 /// CI.
-pub fn has_programs(assets: &Path) -> bool {
+pub(crate) fn has_programs(assets: &Path) -> bool {
     let has = ["kube-controller-manager", "helm"].iter().all(|program| assets.join(program).exists());
     if !has {
         report_skipped(
@@ -37,7 +37,7 @@ pub fn has_programs(assets: &Path) -> bool {
 impl Controllers {
     /// Starts the controllers. Install the CRDs first, because the garbage collector only discovers new kinds
     /// every 30 seconds.
-    pub async fn start(assets: &Path, plane: &ControlPlane) -> Self {
+    pub(crate) async fn start(assets: &Path, plane: &ControlPlane) -> Self {
         // kube-controller-manager exits if the API server is not healthy within 10 seconds.
         until("the API server is healthy", async || {
             plane.client.request_text(hyper::Request::get("/healthz").body(Vec::new()).unwrap()).await.ok()
@@ -65,7 +65,7 @@ impl Drop for Controllers {
 
 /// Installs the chart's ServiceAccount and RBAC roles in the namespace `default`, and returns a kubeconfig
 /// for that account.
-pub async fn install_rbac(assets: &Path, plane: &ControlPlane) -> String {
+pub(crate) async fn install_rbac(assets: &Path, plane: &ControlPlane) -> String {
     let rendered = Command::new(assets.join("helm"))
         .args(["template", "milena", concat!(env!("CARGO_MANIFEST_DIR"), "/../charts/milena")])
         .args(["--namespace=default", "--kube-version=1.31.0"])

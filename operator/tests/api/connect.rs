@@ -36,7 +36,7 @@ async fn put_secret(client: &Client, name: &str, data: Value) {
     secrets.patch(name, &PatchParams::apply("test").force(), &Patch::Apply(secret)).await.unwrap();
 }
 
-pub async fn workers_get_credentials_and_connector_secrets(client: &Client) {
+pub(crate) async fn workers_get_credentials_and_connector_secrets(client: &Client) {
     invalid_specs_are_rejected(client).await;
     let sink = json!({ "connect": "work", "class": "Sink", "config": { "topics": ["a", "b"] } });
     apply(client, "KafkaConnector", "sink", sink).await;

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use super::operator::{Operator, apply, until};
 
-pub fn rule(group: &str, resources: &[&str], verbs: &str) -> Value {
+pub(crate) fn rule(group: &str, resources: &[&str], verbs: &str) -> Value {
     let verbs: Vec<&str> = verbs.split(' ').collect();
     json!({ "apiGroups": [group], "resources": resources, "verbs": verbs })
 }
@@ -36,12 +36,12 @@ fn rules() -> Value {
 }
 
 /// Starts an operator whose ServiceAccount has the RBAC rules of the first release.
-pub async fn start(plane: &ControlPlane) -> Operator {
+pub(crate) async fn start(plane: &ControlPlane) -> Operator {
     Operator::start(&kubeconfig_with(plane, rules()).await, "old")
 }
 
 /// Creates a ServiceAccount that has only these RBAC rules, and returns its kubeconfig.
-pub async fn kubeconfig_with(plane: &ControlPlane, rules: Value) -> String {
+pub(crate) async fn kubeconfig_with(plane: &ControlPlane, rules: Value) -> String {
     let create = PostParams::default();
     let accounts: Api<ServiceAccount> = Api::default_namespaced(plane.client.clone());
     let named =
@@ -67,7 +67,7 @@ pub async fn kubeconfig_with(plane: &ControlPlane, rules: Value) -> String {
 
 /// With the first release's RBAC roles, the operator still creates clusters. The status of a cluster with
 /// listeners reports the permission that the operator lacks.
-pub async fn operator_works_with_legacy_roles(plane: &ControlPlane) {
+pub(crate) async fn operator_works_with_legacy_roles(plane: &ControlPlane) {
     apply(&plane.client, "KafkaCluster", "plain", json!({ "storage": { "size": "1Gi" } })).await;
     let listeners = json!([{ "name": "pods", "port": 9093, "tls": true }]);
     apply(

@@ -22,22 +22,22 @@ const POLL_DELAYS: ExponentialBuilder = ExponentialBuilder::new()
     .without_max_times();
 
 /// An operator process, which is killed on drop.
-pub struct Operator {
+pub(crate) struct Operator {
     pub process: Child,
     _directory: TempDir,
 }
 
 impl Operator {
-    pub fn start(kubeconfig: &str, identity: &str) -> Self {
+    pub(crate) fn start(kubeconfig: &str, identity: &str) -> Self {
         Self::start_with(kubeconfig, identity, &[])
     }
 
     /// Starts an operator with additional environment variables.
-    pub fn start_with(kubeconfig: &str, identity: &str, variables: &[(&str, &str)]) -> Self {
+    pub(crate) fn start_with(kubeconfig: &str, identity: &str, variables: &[(&str, &str)]) -> Self {
         Self::spawn(kubeconfig, identity, variables, Stdio::inherit())
     }
 
-    pub fn spawn(kubeconfig: &str, identity: &str, variables: &[(&str, &str)], log: Stdio) -> Self {
+    pub(crate) fn spawn(kubeconfig: &str, identity: &str, variables: &[(&str, &str)], log: Stdio) -> Self {
         let directory = TempDir::new().unwrap();
         let path = directory.path().join("kubeconfig");
         std::fs::write(&path, kubeconfig).unwrap();
@@ -62,7 +62,7 @@ impl Drop for Operator {
 }
 
 /// Polls until the closure returns a value. Panics with `what` after the timeout.
-pub async fn until<T>(what: &str, poll: impl AsyncFn() -> Option<T>) -> T {
+pub(crate) async fn until<T>(what: &str, poll: impl AsyncFn() -> Option<T>) -> T {
     let found = async {
         let mut delays = POLL_DELAYS.build();
         loop {
@@ -77,7 +77,7 @@ pub async fn until<T>(what: &str, poll: impl AsyncFn() -> Option<T>) -> T {
         .unwrap_or_else(|_| panic!("timed out waiting until: {what}"))
 }
 
-pub async fn apply(client: &Client, kind: &str, name: &str, spec: Value) {
+pub(crate) async fn apply(client: &Client, kind: &str, name: &str, spec: Value) {
     let resource = ApiResource::from_gvk(&GroupVersionKind::gvk(GROUP, VERSION, kind));
     let api: Api<DynamicObject> = Api::default_namespaced_with(client.clone(), &resource);
     let body = json!({
@@ -86,6 +86,6 @@ pub async fn apply(client: &Client, kind: &str, name: &str, spec: Value) {
     api.patch(name, &PatchParams::apply("test").force(), &Patch::Apply(body)).await.unwrap();
 }
 
-pub fn text(secret: &Secret, key: &str) -> Option<String> {
+pub(crate) fn text(secret: &Secret, key: &str) -> Option<String> {
     Some(String::from_utf8(secret.data.as_ref()?.get(key)?.0.clone()).unwrap())
 }

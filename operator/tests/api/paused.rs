@@ -56,7 +56,7 @@ fn annotation(name: &str, value: Option<&str>) -> Patch<Value> {
     Patch::Merge(json!({ "metadata": { "annotations": { name: value } } }))
 }
 
-pub async fn pause_blocks_reassignments_but_not_elections(client: &Client) {
+pub(crate) async fn pause_blocks_reassignments_but_not_elections(client: &Client) {
     let clusters: Api<KafkaCluster> = Api::default_namespaced(client.clone());
     let topics: Api<KafkaTopic> = Api::default_namespaced(client.clone());
     let parameters = PatchParams::default();

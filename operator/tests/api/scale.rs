@@ -15,7 +15,7 @@ use crate::condition;
 use crate::operator::{apply, until};
 
 /// Creates two brokers on one node, and 60 nodes of which only the last is free.
-pub async fn put_brokers_on_one_node(client: &Client) {
+pub(crate) async fn put_brokers_on_one_node(client: &Client) {
     let nodes: Api<Node> = Api::all(client.clone());
     for number in 0..60 {
         let node = json!({
@@ -45,7 +45,7 @@ pub async fn put_brokers_on_one_node(client: &Client) {
     }
 }
 
-pub async fn free_node_on_the_last_page_is_found(client: &Client) {
+pub(crate) async fn free_node_on_the_last_page_is_found(client: &Client) {
     let clusters: Api<KafkaCluster> = Api::default_namespaced(client.clone());
     let (_, message) = until("the shared node is reported", async || {
         condition(&clusters.get("crowded").await.unwrap(), "BrokersApart")
@@ -57,7 +57,7 @@ pub async fn free_node_on_the_last_page_is_found(client: &Client) {
     Api::<Node>::all(client.clone()).delete_collection(&DeleteParams::default(), &created).await.unwrap();
 }
 
-pub async fn topic_that_spans_several_objects_gets_all_partitions(client: &Client) {
+pub(crate) async fn topic_that_spans_several_objects_gets_all_partitions(client: &Client) {
     apply(client, "KafkaCluster", "wide", json!({ "storage": { "size": "1Gi" }, "brokers": 1 })).await;
     let lease = json!({
         "metadata": {

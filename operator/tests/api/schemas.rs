@@ -11,7 +11,7 @@ use crate::operator::{apply, until};
 
 const WAITING: &str = "WaitingForRegistry";
 
-pub async fn rejections_are_reported(client: &Client) {
+pub(crate) async fn rejections_are_reported(client: &Client) {
     let orders = json!({ "cluster": "typed", "topic": "orders", "schema": "\"string\"" });
     put(client, "default", "KafkaSchema", "orders", &orders).await;
     wait_for_reason(client, "default", "orders", "ClusterNotFound").await;

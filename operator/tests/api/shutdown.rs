@@ -9,7 +9,7 @@ use tempfile::NamedTempFile;
 use crate::operator::{Operator, apply, until};
 
 /// Needs a leading operator, so that the reconciles of the operators started here wait for leadership.
-pub async fn operator_stops_cleanly_during_reconciles(plane: &ControlPlane) {
+pub(crate) async fn operator_stops_cleanly_during_reconciles(plane: &ControlPlane) {
     for number in 0..20 {
         let spec = json!({ "connect": "absent", "class": "FileStreamSink" });
         apply(&plane.client, "KafkaConnector", &format!("sink-{number}"), spec).await;

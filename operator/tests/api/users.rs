@@ -52,7 +52,7 @@ impl Fixture {
     }
 }
 
-pub async fn passwords_and_certificates(plane: &ControlPlane) {
+pub(crate) async fn passwords_and_certificates(plane: &ControlPlane) {
     let client = &plane.client;
     let fixture = Fixture {
         users: Api::default_namespaced(client.clone()),

@@ -10,7 +10,7 @@ use serde_json::json;
 use crate::operator::{apply, until};
 
 /// Adds and removes Nodes, then disables `spec.zones.fromNodes`.
-pub async fn node_ranges_are_published(client: &Client) {
+pub(crate) async fn node_ranges_are_published(client: &Client) {
     let nodes: Api<Node> = Api::all(client.clone());
     let objects: Api<KafkaPartitions> = Api::default_namespaced(client.clone());
     let wait_for_ranges = async |ranges: Option<&str>| {

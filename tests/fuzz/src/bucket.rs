@@ -31,7 +31,7 @@ fn with_object<T>(name: &str, content: &[u8], read: impl AsyncFnOnce(Bucket) -> 
 }
 
 /// Checks that a tiered storage manifest round-trips, and that changing it does not panic.
-pub fn manifest(input: &[u8]) {
+pub(crate) fn manifest(input: &[u8]) {
     let Some(mut manifest) = Manifest::decode_head(input).ok().filter(|head| !head.is_paged()) else {
         return;
     };
@@ -45,7 +45,7 @@ pub fn manifest(input: &[u8]) {
 
 /// Decodes the input as a partition's backup history. Checks that reading it at any restore point, adding
 /// restore points and pruning it do not panic, and that the result can be decoded again.
-pub fn history(input: &[u8]) {
+pub(crate) fn history(input: &[u8]) {
     let Ok(mut history) = History::decode_head(input) else { return };
     let contents = [0, 1, 2, u64::MAX].map(|sequence| history.at(sequence));
     for (sequence, contents) in (3..).zip(&contents) {
@@ -56,7 +56,7 @@ pub fn history(input: &[u8]) {
 }
 
 /// Reads the input as a page, and as each kind of file that refers to pages.
-pub fn page(input: &[u8]) {
+pub(crate) fn page(input: &[u8]) {
     let _ = check_page(input);
     let folder = PartitionFolder { topic_id: Uuid::nil(), partition: 0 };
     if let Ok(head) = Manifest::decode_head(input) {
@@ -71,7 +71,7 @@ pub fn page(input: &[u8]) {
 }
 
 /// Returns a page, a manifest and a history that each refer to a page.
-pub fn pages() -> Vec<Vec<u8>> {
+pub(crate) fn pages() -> Vec<Vec<u8>> {
     let [first, last] = [(0, 10), (20, 30)].map(|(start, end)| {
         format!(
             r#"{{"id":"{start}-1-7.segment","start":{start},"end":{end},"bytes":700,"indexBytes":48,
@@ -94,13 +94,13 @@ pub fn pages() -> Vec<Vec<u8>> {
 }
 
 /// Checks that the directory at the end of a pack round-trips.
-pub fn pack(input: &[u8]) {
+pub(crate) fn pack(input: &[u8]) {
     let Ok(directory) = Directory::decode(input) else { return };
     assert!(input.ends_with(&directory.encode()));
 }
 
 /// Returns the directory of a pack with 2 partitions.
-pub fn packs() -> Vec<Vec<u8>> {
+pub(crate) fn packs() -> Vec<Vec<u8>> {
     let mut directory = Directory::default();
     for partition in 0..2 {
         directory.push(PartitionFolder { topic_id: Uuid::from_u128(7), partition }, 5..7, 140, 36);
@@ -109,14 +109,14 @@ pub fn packs() -> Vec<Vec<u8>> {
 }
 
 /// Reads a bucket's `owner.json` and a data directory's file of ownership tokens.
-pub fn ownership(input: &[u8]) {
+pub(crate) fn ownership(input: &[u8]) {
     acquire(input);
 }
 
 /// Splits the input into two files: a bucket's `owner.json`, and the file in which a broker saves its
 /// ownership tokens. Returns whether the tokens let the broker acquire and renew ownership of the bucket
 /// prefix.
-pub fn acquire(input: &[u8]) -> bool {
+pub(crate) fn acquire(input: &[u8]) -> bool {
     let parts = files::split(input);
     let [(_, owner), (_, file), ..] = parts.as_slice() else { return false };
     let tokens = TokenFile::decode(file).map(|file| file.tokens).unwrap_or_default();
@@ -147,13 +147,13 @@ impl TokenStore for SavedTokens {
 }
 
 /// Reads the input as a restore point and as `cluster.json`.
-pub fn catalog(input: &[u8]) {
+pub(crate) fn catalog(input: &[u8]) {
     read_catalog(input);
     read_claim(input);
 }
 
 /// Returns whether the input is a restore point from which a restore can be planned.
-pub fn read_catalog(input: &[u8]) -> bool {
+pub(crate) fn read_catalog(input: &[u8]) -> bool {
     with_object(CATALOG, input, async |bucket| {
         let _ = read_summary(&bucket, 0).await;
         let catalog = Catalog::read(&bucket, 0).await;
@@ -162,7 +162,7 @@ pub fn read_catalog(input: &[u8]) -> bool {
 }
 
 /// Returns whether the input is a valid `cluster.json`.
-pub fn read_claim(input: &[u8]) -> bool {
+pub(crate) fn read_claim(input: &[u8]) -> bool {
     with_object("cluster.json", input, async |bucket| Claim::read(&bucket).await.is_ok())
 }
 
@@ -189,12 +189,12 @@ fn sample_manifest() -> Manifest {
 }
 
 /// Returns a manifest with two segments: one stored under another cluster's prefix, and one under its own.
-pub fn manifests() -> Vec<Vec<u8>> {
+pub(crate) fn manifests() -> Vec<Vec<u8>> {
     vec![sample_manifest().encode()]
 }
 
 /// Returns a partition's backup history with 2 restore points.
-pub fn histories() -> Vec<Vec<u8>> {
+pub(crate) fn histories() -> Vec<Vec<u8>> {
     let (mut history, mut manifest) = (History::default(), sample_manifest());
     for sequence in [1, 2] {
         history.record(sequence, Some(&manifest), &[History::ALL_OFFSETS]).expect("a rising sequence");
@@ -204,7 +204,7 @@ pub fn histories() -> Vec<Vec<u8>> {
 }
 
 /// Returns an `owner.json` and a file that contains the matching ownership token.
-pub fn ownership_files() -> Vec<Vec<u8>> {
+pub(crate) fn ownership_files() -> Vec<Vec<u8>> {
     let Token { series, sequence, nonce } = TOKEN;
     let owner = format!(
         r#"{{"format":1,"token":{{"series":"{series}","sequence":{sequence},"nonce":"{nonce}"}},"incarnation":null,"takenOver":false}}"#
@@ -217,7 +217,7 @@ pub fn ownership_files() -> Vec<Vec<u8>> {
 const TOKEN: Token = Token { series: Uuid::from_u128(1), sequence: 3, nonce: Uuid::from_u128(2) };
 
 /// Returns a restore point and a `cluster.json`.
-pub fn catalogs() -> Vec<Vec<u8>> {
+pub(crate) fn catalogs() -> Vec<Vec<u8>> {
     let topic = CatalogTopic { partitions: 2, tiered: true, ends: vec![0, 20], ..CatalogTopic::default() };
     let catalog =
         Catalog { sequence: Some(1), topics: [("orders".to_owned(), topic)].into(), ..Catalog::default() };

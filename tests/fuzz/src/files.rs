@@ -4,7 +4,7 @@
 use std::{fs, path::Path};
 
 /// Splits an input into (kind, content) pairs.
-pub fn split(mut input: &[u8]) -> Vec<(u8, &[u8])> {
+pub(crate) fn split(mut input: &[u8]) -> Vec<(u8, &[u8])> {
     let mut files = Vec::new();
     while let Some(([kind, high, low], rest)) = input.split_first_chunk::<3>() {
         let length = usize::from(u16::from_be_bytes([*high, *low])).min(rest.len());
@@ -16,7 +16,7 @@ pub fn split(mut input: &[u8]) -> Vec<(u8, &[u8])> {
 }
 
 /// Packs files, each given as its kind and content, into one fuzz input. The inverse of [`split`].
-pub fn join<'a>(files: impl IntoIterator<Item = (u8, &'a [u8])>) -> Vec<u8> {
+pub(crate) fn join<'a>(files: impl IntoIterator<Item = (u8, &'a [u8])>) -> Vec<u8> {
     let mut input = Vec::new();
     for (kind, content) in files {
         let length = u16::try_from(content.len()).unwrap_or(u16::MAX);
@@ -28,7 +28,7 @@ pub fn join<'a>(files: impl IntoIterator<Item = (u8, &'a [u8])>) -> Vec<u8> {
 }
 
 /// Reads the named files from `folder` and packs them into one fuzz input. Unreadable files are skipped.
-pub fn gather(folder: &Path, names: &[(u8, &str)]) -> Vec<u8> {
+pub(crate) fn gather(folder: &Path, names: &[(u8, &str)]) -> Vec<u8> {
     let read = |(kind, name): &(u8, &str)| Some((*kind, fs::read(folder.join(name)).ok()?));
     let found: Vec<(u8, Vec<u8>)> = names.iter().filter_map(read).collect();
     join(found.iter().map(|(kind, content)| (*kind, content.as_slice())))
@@ -39,7 +39,7 @@ pub fn gather(folder: &Path, names: &[(u8, &str)]) -> Vec<u8> {
 /// # Panics
 /// If the directory cannot be created.
 #[allow(clippy::expect_used)]
-pub fn scratch() -> tempfile::TempDir {
+pub(crate) fn scratch() -> tempfile::TempDir {
     tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).expect("a folder for temporary files")
 }
 
@@ -48,6 +48,6 @@ pub fn scratch() -> tempfile::TempDir {
 /// # Panics
 /// If the write fails.
 #[allow(clippy::expect_used)]
-pub fn put(path: &Path, content: &[u8]) {
+pub(crate) fn put(path: &Path, content: &[u8]) {
     fs::write(path, content).expect("failed to write a temporary file");
 }

@@ -11,10 +11,10 @@ use milena_storage::{
 use crate::{files, repair};
 
 /// The fixed current time, in milliseconds since the epoch.
-pub const NOW: i64 = 1_700_000_000_000;
+pub(crate) const NOW: i64 = 1_700_000_000_000;
 
 /// The file names of a partition log, keyed by the kind byte that selects them in a fuzz input.
-pub const LOG_FILES: &[(u8, &str)] = &[
+pub(crate) const LOG_FILES: &[(u8, &str)] = &[
     (b'l', "00000000000000000000.log"),
     (b'L', "00000000000000000005.log"),
     (b'i', "00000000000000000000.index"),
@@ -31,12 +31,12 @@ pub const LOG_FILES: &[(u8, &str)] = &[
 ];
 
 /// Returns a config with which even small logs have index entries and several segments.
-pub fn config() -> Arc<LogConfig> {
+pub(crate) fn config() -> Arc<LogConfig> {
     Arc::new(LogConfig { index_interval_bytes: 64, segment_bytes: 4096, ..LogConfig::default() })
 }
 
 /// Opens one log. The first byte selects the open mode and whether to repair checksums. The files follow.
-pub fn log(input: &[u8]) {
+pub(crate) fn log(input: &[u8]) {
     let Some((flags, rest)) = input.split_first() else { return };
     let folder = files::scratch();
     for (kind, content) in files::split(rest) {
@@ -139,7 +139,7 @@ fn write(log: &mut Log, mode: OpenMode) {
 }
 
 /// The file names of a data directory, keyed by the kind byte that selects them in a fuzz input.
-pub const DIRECTORY_FILES: &[(u8, &str)] = &[
+pub(crate) const DIRECTORY_FILES: &[(u8, &str)] = &[
     (b'm', "meta.properties"),
     (b'g', "log-generation"),
     (b'r', "recovery-point-offset-checkpoint"),
@@ -155,7 +155,7 @@ pub const DIRECTORY_FILES: &[(u8, &str)] = &[
 ];
 
 /// Opens a data directory built from the input's files.
-pub fn directory(input: &[u8]) {
+pub(crate) fn directory(input: &[u8]) {
     let folder = files::scratch();
     let path = folder.path();
     if std::fs::create_dir(path.join("sample-0")).is_err() {
@@ -190,11 +190,11 @@ fn use_directory(path: &Path, node_id: i32) -> Result<(), StorageError> {
 }
 
 /// Files of Kafka's metadata log.
-pub const QUORUM_FILES: &[(u8, &str)] =
+pub(crate) const QUORUM_FILES: &[(u8, &str)] =
     &[(b'l', "00000000000000000000.log"), (b'c', "00000000000000000002-0000000001.checkpoint")];
 
 /// Reads a KRaft metadata log after repairing its checksums.
-pub fn quorum(input: &[u8]) {
+pub(crate) fn quorum(input: &[u8]) {
     let folder = files::scratch();
     for (kind, content) in files::split(input) {
         if let Some((_, name)) = QUORUM_FILES.iter().find(|(letter, _)| *letter == kind) {
@@ -208,7 +208,7 @@ pub fn quorum(input: &[u8]) {
 
 /// Reads the input as a broker's metadata cache file, `last-known-state`. The first byte selects whether to
 /// add line checksums.
-pub fn remembered(input: &[u8]) {
+pub(crate) fn remembered(input: &[u8]) {
     let Some((flags, content)) = input.split_first() else { return };
     let folder = files::scratch();
     let path = folder.path().join("last-known-state");

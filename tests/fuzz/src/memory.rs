@@ -7,7 +7,7 @@ use std::{
 };
 
 /// The system allocator with usage tracking.
-pub struct Counting;
+pub(crate) struct Counting;
 
 static HELD: AtomicUsize = AtomicUsize::new(0);
 static MOST: AtomicUsize = AtomicUsize::new(0);
@@ -22,7 +22,7 @@ fn give(bytes: usize) {
 }
 
 /// Runs `run` and returns its peak additional memory usage, in bytes.
-pub fn most_held(run: impl FnOnce()) -> usize {
+pub(crate) fn most_held(run: impl FnOnce()) -> usize {
     let before = HELD.load(Relaxed);
     MOST.store(before, Relaxed);
     run();

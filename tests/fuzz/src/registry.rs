@@ -22,7 +22,7 @@ RECORD {"keytype":"SCHEMA","subject":"a","version":1,"magic":1} -"#,
 ];
 
 /// Runs one step per line: `METHOD TARGET BODY` or `RECORD KEY VALUE`. A `-` means no body or value.
-pub fn conversation(input: &[u8]) {
+pub(crate) fn conversation(input: &[u8]) {
     let mut registry = Registry::default();
     for line in String::from_utf8_lossy(input).lines() {
         let Some((method, rest)) = line.split_once(' ') else { continue };
@@ -38,6 +38,6 @@ pub fn conversation(input: &[u8]) {
     }
 }
 
-pub fn samples() -> Vec<Vec<u8>> {
+pub(crate) fn samples() -> Vec<Vec<u8>> {
     SAMPLES.map(|sample| sample.as_bytes().to_vec()).to_vec()
 }

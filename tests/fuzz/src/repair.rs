@@ -6,7 +6,7 @@ use milena_records::{BatchHeader, CRC_START, LOG_OVERHEAD, entry_len};
 const MESSAGE_CRC: (usize, usize) = (LOG_OVERHEAD, LOG_OVERHEAD + 4);
 
 /// Repairs the checksum of every batch and legacy message in `bytes`.
-pub fn batches(bytes: &mut [u8]) {
+pub(crate) fn batches(bytes: &mut [u8]) {
     let mut rest = bytes;
     while let Ok(length) = entry_len(rest) {
         let Some((batch, behind)) = rest.split_at_mut_checked(length) else { return };
@@ -21,7 +21,7 @@ pub fn batches(bytes: &mut [u8]) {
 }
 
 /// Repairs the checksums of messages with magic 0 or 1, except those nested in a compressed message.
-pub fn messages(bytes: &mut [u8]) {
+pub(crate) fn messages(bytes: &mut [u8]) {
     let mut rest = bytes;
     while let Ok(length) = entry_len(rest) {
         let Some((one, behind)) = rest.split_at_mut_checked(length) else { return };
@@ -37,13 +37,13 @@ fn message(bytes: &mut [u8]) {
 }
 
 /// Repairs the checksum of a producer snapshot.
-pub fn snapshot(bytes: &mut [u8]) {
+pub(crate) fn snapshot(bytes: &mut [u8]) {
     let crc = crc_fast::crc32_iscsi(bytes.get(6..).unwrap_or_default());
     set(bytes, 2, crc);
 }
 
 /// Prefixes each JSON line with its checksum, as in `last-known-state`.
-pub fn lines(json: &[u8]) -> Vec<u8> {
+pub(crate) fn lines(json: &[u8]) -> Vec<u8> {
     let mut lines = Vec::new();
     for line in json.split(|byte| *byte == b'\n').filter(|line| !line.is_empty()) {
         lines.extend(format!("{:08x} ", crc32fast::hash(line)).bytes());

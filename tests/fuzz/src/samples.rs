@@ -19,12 +19,12 @@ const CODECS: [Compression; 5] =
     [Compression::None, Compression::Gzip, Compression::Snappy, Compression::Lz4, Compression::Zstd];
 
 /// Returns arbitrary byte patterns.
-pub fn noise() -> Vec<Vec<u8>> {
+pub(crate) fn noise() -> Vec<Vec<u8>> {
     (0..19_u8).map(|version| (version..).step_by(7).take(30).collect()).collect()
 }
 
 /// Returns every version of every request, with default field values.
-pub fn requests() -> Vec<Vec<u8>> {
+pub(crate) fn requests() -> Vec<Vec<u8>> {
     milena_protocol::fuzzing::examples()
         .map(|(key, version, body)| {
             let head = [&key.to_be_bytes()[..], &version.to_be_bytes(), &[0, 0, 0, 9, 0, 1, b'c']].concat();
@@ -36,7 +36,7 @@ pub fn requests() -> Vec<Vec<u8>> {
 }
 
 /// Returns messages of Milena's internal protocol, and values of the annotations that Milena parses.
-pub fn inquiries() -> Vec<Vec<u8>> {
+pub(crate) fn inquiries() -> Vec<Vec<u8>> {
     let key = |partition| PartitionKey { topic_id: Uuid::from_u128(7), partition };
     let question = |missed_deletion| {
         let request = |leader_epoch| PartitionRequest { leader_epoch, missed_deletion };
@@ -73,14 +73,14 @@ fn records(codec: Compression, control: bool) -> Result<Bytes, RecordsError> {
 }
 
 /// Returns one batch per codec and a transaction marker.
-pub fn batches() -> Vec<Vec<u8>> {
+pub(crate) fn batches() -> Vec<Vec<u8>> {
     let plain = CODECS.iter().map(|codec| records(*codec, false));
     let all: Vec<Bytes> = plain.chain([records(Compression::None, true)]).map_while(Result::ok).collect();
     all.iter().flat_map(|bytes| [0, 1, 7].map(|flags| [&[flags][..], bytes].concat())).collect()
 }
 
 /// Returns message sets in both legacy formats with every codec.
-pub fn message_sets() -> Vec<Vec<u8>> {
+pub(crate) fn message_sets() -> Vec<Vec<u8>> {
     let formats = [MessageFormat::V0, MessageFormat::V1];
     let batches: Vec<Bytes> = CODECS.iter().filter_map(|codec| records(*codec, false).ok()).collect();
     batches
@@ -92,7 +92,7 @@ pub fn message_sets() -> Vec<Vec<u8>> {
 }
 
 /// Returns a committed offset and a group with one member, in every value version.
-pub fn group_records() -> Vec<Vec<u8>> {
+pub(crate) fn group_records() -> Vec<Vec<u8>> {
     let offset_key: &[u8] = b"\0\x01\0\x05group\0\x06sample\0\0\0\0";
     let group_key: &[u8] = b"\0\x02\0\x05group";
     let mut inputs = Vec::new();
@@ -111,7 +111,7 @@ pub fn group_records() -> Vec<Vec<u8>> {
 }
 
 /// Returns partition states and a partition key.
-pub fn states() -> Vec<Vec<u8>> {
+pub(crate) fn states() -> Vec<Vec<u8>> {
     [
         "replicas=0,1 leader=0 leaderEpoch=3 partitionEpoch=5 isr=0.9f2c41d7-1,1.11d09ac2-0 elr=",
         "replicas=2 leader=none leaderEpoch=0 partitionEpoch=0 isr= elr=2.00000001-4",
@@ -125,7 +125,7 @@ pub fn states() -> Vec<Vec<u8>> {
 
 /// Returns a two-segment log with an aborted transaction and a log in the legacy message formats. Each is
 /// repeated with different leading flag bytes, which select how the fuzz target opens the log.
-pub fn logs() -> Vec<Vec<u8>> {
+pub(crate) fn logs() -> Vec<Vec<u8>> {
     let folder = files::scratch();
     match write_log(&folder.path().join("sample-0")) {
         Ok(()) => {
@@ -187,7 +187,7 @@ fn write_log(path: &std::path::Path) -> Result<(), StorageError> {
 }
 
 /// Returns a data directory before and after a clean shutdown.
-pub fn directories() -> Vec<Vec<u8>> {
+pub(crate) fn directories() -> Vec<Vec<u8>> {
     let folder = files::scratch();
     let made = || -> Result<Vec<u8>, StorageError> {
         let path = folder.path();
@@ -214,7 +214,7 @@ pub fn directories() -> Vec<Vec<u8>> {
 }
 
 /// Returns KRaft metadata records: a topic, a partition, a config, a change, and a deletion.
-pub fn quorums() -> Vec<Vec<u8>> {
+pub(crate) fn quorums() -> Vec<Vec<u8>> {
     let id = [7; 16];
     let topic = [&b"\x01\x02\0\x07sample"[..], &id, &[0]].concat();
     let partition = [
@@ -238,7 +238,7 @@ pub fn quorums() -> Vec<Vec<u8>> {
 }
 
 /// Returns a broker's metadata cache file, `last-known-state`, with one broker and one topic.
-pub fn remembered() -> Vec<Vec<u8>> {
+pub(crate) fn remembered() -> Vec<Vec<u8>> {
     let lines = concat!(
         r#"{"version":1,"generation":"00000001-0"}"#,
         "\n",

@@ -21,7 +21,7 @@ const SAMPLES: [(Format, &str); 3] =
     [(Format::Avro, AVRO), (Format::Json, JSON), (Format::Protobuf, PROTOBUF)];
 
 /// Parses an input that holds a schema in any format, a zero byte, and a record payload or JSON.
-pub fn schema_and_record(input: &[u8]) {
+pub(crate) fn schema_and_record(input: &[u8]) {
     let mut parts = input.splitn(2, |byte| *byte == 0);
     let text = String::from_utf8_lossy(parts.next().unwrap_or_default());
     let record = parts.next().unwrap_or_default();
@@ -36,7 +36,7 @@ pub fn schema_and_record(input: &[u8]) {
     }
 }
 
-pub fn samples() -> Vec<Vec<u8>> {
+pub(crate) fn samples() -> Vec<Vec<u8>> {
     let mut samples = Vec::new();
     for (format, text) in SAMPLES {
         let Ok(schema) = Schema::parse(format, text, &[]) else { return Vec::new() };

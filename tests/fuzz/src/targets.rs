@@ -11,10 +11,10 @@ const FIXED: usize = 24 << 20;
 /// memory.
 const PER_BYTE: usize = 1024;
 /// Maximum decompressed size of records, in bytes.
-pub const DECOMPRESSED: usize = 4 << 20;
+pub(crate) const DECOMPRESSED: usize = 4 << 20;
 
 /// A fuzz target, which exercises one decoder or a few that belong together.
-pub struct Target {
+pub(crate) struct Target {
     /// The target's name on the command line.
     pub name: &'static str,
     /// Maximum input length, in bytes.
@@ -26,7 +26,7 @@ pub struct Target {
 
 impl Target {
     /// Truncates an input to the maximum length.
-    pub fn limit<'a>(&self, input: &'a [u8]) -> &'a [u8] {
+    pub(crate) fn limit<'a>(&self, input: &'a [u8]) -> &'a [u8] {
         input.get(..self.longest).unwrap_or(input)
     }
 
@@ -35,7 +35,7 @@ impl Target {
     /// # Panics
     /// If the code under test panics or uses too much memory.
     #[allow(clippy::panic)]
-    pub fn once(&self, input: &[u8]) {
+    pub(crate) fn once(&self, input: &[u8]) {
         let allowed = FIXED.saturating_add(input.len().saturating_mul(PER_BYTE));
         let held = memory::most_held(|| (self.run)(input));
         assert!(
@@ -48,7 +48,7 @@ impl Target {
 }
 
 /// All fuzz targets.
-pub const TARGETS: &[Target] = &[
+pub(crate) const TARGETS: &[Target] = &[
     Target { name: "request", longest: 4096, run: wire::request, seeds: samples::requests },
     Target { name: "fetch_answer", longest: 4096, run: wire::fetch_answer, seeds: samples::noise },
     Target { name: "exchange", longest: 4096, run: fuzzing::exchange, seeds: fuzzing::exchange_examples },

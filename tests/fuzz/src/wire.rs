@@ -22,7 +22,7 @@ use uuid::Uuid;
 use crate::{repair, targets::DECOMPRESSED};
 
 /// Decodes a request header and the body that it announces.
-pub fn request(input: &[u8]) {
+pub(crate) fn request(input: &[u8]) {
     let mut frame = Bytes::copy_from_slice(input);
     if let Ok(head) = RequestHead::parse(&mut frame) {
         if head.api_key == ApiKey::Produce as i16 {
@@ -42,7 +42,7 @@ fn produce(version: i16, body: Bytes) {
 }
 
 /// Decodes internal protocol messages and a KafkaTopic's election requests.
-pub fn inquiry(input: &[u8]) {
+pub(crate) fn inquiry(input: &[u8]) {
     let _ = Introduction::decode(input);
     let _ = IntroductionResponse::decode(input);
     if let Some(endpoint) = std::str::from_utf8(input).ok().and_then(|text| Endpoint::read(text, 1)) {
@@ -74,7 +74,7 @@ pub fn inquiry(input: &[u8]) {
 
 /// Checks that a client can decode a Fetch response with any content.
 #[allow(clippy::expect_used)]
-pub fn fetch_answer(input: &[u8]) {
+pub(crate) fn fetch_answer(input: &[u8]) {
     let mut from = Bytes::copy_from_slice(input);
     let version = i16::from(from.try_get_u8().unwrap_or_default() % 19);
     let Ok(mut frame) = any_response(&mut from).into_frame(version, 7) else { return };
@@ -147,7 +147,7 @@ fn any_text(from: &mut Bytes) -> String {
 
 /// Reads a batch in every supported way. The first byte selects whether to repair checksums and which
 /// validation rules apply.
-pub fn batch(input: &[u8]) {
+pub(crate) fn batch(input: &[u8]) {
     let Some((flags, bytes)) = input.split_first() else { return };
     let mut bytes = bytes.to_vec();
     if flags & 1 > 0 {
@@ -178,7 +178,7 @@ fn records_of(batch: &Batch<'_>) {
 }
 
 /// Checks that a legacy message set converts to valid batches and back.
-pub fn message_set(input: &[u8]) {
+pub(crate) fn message_set(input: &[u8]) {
     let Some((flags, bytes)) = input.split_first() else { return };
     let mut bytes = bytes.to_vec();
     if flags & 1 > 0 {
@@ -199,7 +199,7 @@ pub fn message_set(input: &[u8]) {
 
 /// Checks that `__consumer_offsets` records that decode can be encoded and decoded again.
 #[allow(clippy::expect_used)]
-pub fn group_record(input: &[u8]) {
+pub(crate) fn group_record(input: &[u8]) {
     let _ = milena_coordinators::transactions::Placeholder::decode(input);
     let parts = crate::files::split(input);
     let mut replay = Replay::default();
@@ -229,7 +229,7 @@ pub fn group_record(input: &[u8]) {
 
 /// Checks that a partition state string round-trips.
 #[allow(clippy::expect_used)]
-pub fn partition_state(input: &[u8]) {
+pub(crate) fn partition_state(input: &[u8]) {
     let text = String::from_utf8_lossy(input);
     if let Some(id) = milena_crds::names::parse_topic_id(&text) {
         assert_eq!(milena_crds::names::parse_topic_id(&milena_crds::names::kafka_uuid(id)), Some(id));

@@ -55,7 +55,7 @@ impl Cluster for Small {
 /// Splits the input into frames, and sends the first as the handshake and the others as requests. The input
 /// also has one control byte per frame. If it is nonzero and the request asks for a change to the Kafka
 /// cluster, that change is made to fail.
-pub fn conversation(input: &[u8]) {
+pub(crate) fn conversation(input: &[u8]) {
     let now = Now { unix_ms: 1_800_000_000_000, uptime: Duration::ZERO };
     let mut server = Server::new(Small, Limits { nodes: 100, bytes: 1 << 20 }, 2, now);
     let address = ([127, 0, 0, 1], 2181).into();
@@ -82,7 +82,7 @@ pub fn conversation(input: &[u8]) {
 }
 
 /// Returns one request of each kind.
-pub fn samples() -> Vec<Vec<u8>> {
+pub(crate) fn samples() -> Vec<Vec<u8>> {
     let text =
         |text: &str| [&u32::try_from(text.len()).unwrap_or_default().to_be_bytes(), text.as_bytes()].concat();
     let connect =

@@ -14,7 +14,7 @@ use crate::api::{Call, config_changes::apply_to_brokers, describe_client_quotas:
 static CHANGING: Mutex<()> = Mutex::const_new(());
 
 /// Changes the quota of an address, or the default if `address` is `None`.
-pub async fn alter(
+pub(crate) async fn alter(
     call: &Call,
     address: Option<&str>,
     operations: &[OpData],

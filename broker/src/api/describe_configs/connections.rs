@@ -17,12 +17,12 @@ use super::{
 const CONNECTIONS_SETTING: &str = "milena.connections";
 
 /// Returns whether the request is for the virtual config `milena.connections`.
-pub fn is_requested(resource: &DescribeConfigsResource) -> bool {
+pub(crate) fn is_requested(resource: &DescribeConfigsResource) -> bool {
     is_requested_alone(resource, BROKER, CONNECTIONS_SETTING)
 }
 
 /// Lists the connections, oldest first.
-pub async fn describe(
+pub(crate) async fn describe(
     call: &Call,
     resource: &DescribeConfigsResource,
 ) -> Result<Vec<DescribeConfigsResourceResult>, Refusal> {

@@ -39,12 +39,12 @@ struct Row<'a> {
 }
 
 /// Returns whether the request is for the virtual config `milena.deleted.topics`.
-pub fn is_requested(resource: &DescribeConfigsResource) -> bool {
+pub(crate) fn is_requested(resource: &DescribeConfigsResource) -> bool {
     is_requested_alone(resource, BROKER, NAME)
 }
 
 /// Lists the missing topics, and then the soft-deleted topics, most recently deleted first.
-pub async fn describe(
+pub(crate) async fn describe(
     call: &Call,
     resource: &DescribeConfigsResource,
 ) -> Result<Vec<DescribeConfigsResourceResult>, Refusal> {

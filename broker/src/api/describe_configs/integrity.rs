@@ -16,12 +16,12 @@ use super::{
 use crate::scrub::replica_status;
 
 /// Returns whether the request is for this virtual config.
-pub fn is_requested(resource: &DescribeConfigsResource) -> bool {
+pub(crate) fn is_requested(resource: &DescribeConfigsResource) -> bool {
     is_requested_alone(resource, TOPIC, ReplicaIntegrity::CONFIG)
 }
 
 /// Lists the open replicas of a topic.
-pub fn describe(call: &Call, view: &View, topic: Uuid) -> Vec<DescribeConfigsResourceResult> {
+pub(crate) fn describe(call: &Call, view: &View, topic: Uuid) -> Vec<DescribeConfigsResourceResult> {
     let replicas = view.hosted.topic(topic).into_iter().flat_map(|hosted| hosted.open.values());
     let documentation = "Verification progress and damage of this broker's replicas.";
     json_list(call, ReplicaIntegrity::CONFIG, documentation, replicas.map(|replica| replica_status(replica)))

@@ -19,14 +19,14 @@ const LONG_VALUES_VERSION: i16 = 4;
 const SHORT_VALUE_BYTES: usize = 32_000;
 
 /// Returns whether `name` is the only key in the request.
-pub fn is_requested_alone(resource: &DescribeConfigsResource, resource_type: i8, name: &str) -> bool {
+pub(crate) fn is_requested_alone(resource: &DescribeConfigsResource, resource_type: i8, name: &str) -> bool {
     let keys = resource.configuration_keys.as_deref().unwrap_or_default();
     resource.resource_type == resource_type && matches!(keys, [key] if **key == *name)
 }
 
 /// Builds a config entry whose value is a JSON array of as many rows as fit. The entry has no synonym,
 /// because a synonym would repeat the array.
-pub fn json_list(
+pub(crate) fn json_list(
     call: &Call,
     name: &'static str,
     documentation: &'static str,

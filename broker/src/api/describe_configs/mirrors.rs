@@ -18,12 +18,12 @@ use super::{
 const MIRRORS_SETTING: &str = "milena.mirrors";
 
 /// Returns whether the request is for the virtual config `milena.mirrors`.
-pub fn is_requested(resource: &DescribeConfigsResource) -> bool {
+pub(crate) fn is_requested(resource: &DescribeConfigsResource) -> bool {
     is_requested_alone(resource, BROKER, MIRRORS_SETTING)
 }
 
 /// Lists the mirrors by name.
-pub async fn describe(
+pub(crate) async fn describe(
     call: &Call,
     resource: &DescribeConfigsResource,
 ) -> Result<Vec<DescribeConfigsResourceResult>, Refusal> {

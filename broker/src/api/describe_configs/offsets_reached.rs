@@ -22,7 +22,7 @@ use super::{
 const OFFSETS_REACHED_SETTING: &str = "milena.offsets.reached";
 
 /// Returns whether the request is for the virtual config `milena.offsets.reached`.
-pub fn is_requested(resource: &DescribeConfigsResource) -> bool {
+pub(crate) fn is_requested(resource: &DescribeConfigsResource) -> bool {
     is_requested_alone(resource, GROUP, OFFSETS_REACHED_SETTING)
 }
 
@@ -30,7 +30,7 @@ pub fn is_requested(resource: &DescribeConfigsResource) -> bool {
 /// the partition, the offset, and the time when the group first committed that offset. If `with_intervals` is
 /// set, the usual interval between commits follows as a fifth element. It is optional because older clients
 /// reject rows with 5 elements.
-pub async fn describe(
+pub(crate) async fn describe(
     call: &Call,
     coordinators: &Coordinators,
     resource: &DescribeConfigsResource,

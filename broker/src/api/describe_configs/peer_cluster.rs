@@ -15,12 +15,16 @@ use super::{
 };
 
 /// Returns whether the request is for the virtual config `milena.mirror.source`.
-pub fn is_requested(resource: &DescribeConfigsResource) -> bool {
+pub(crate) fn is_requested(resource: &DescribeConfigsResource) -> bool {
     is_requested_alone(resource, TOPIC, PEER_SETTING)
 }
 
 /// Returns a list with the source cluster's ID, or an empty list if the topic has no active mirror.
-pub fn describe(call: &Call, image: &ClusterImage, topic: &Topic) -> Vec<DescribeConfigsResourceResult> {
+pub(crate) fn describe(
+    call: &Call,
+    image: &ClusterImage,
+    topic: &Topic,
+) -> Vec<DescribeConfigsResourceResult> {
     let origin = topic.origin.iter().filter(|_| active_mirror(image, topic).is_some());
     let doc = "The cluster that the topic is mirrored from, or written back to.";
     json_list(call, PEER_SETTING, doc, origin.map(|origin| &*origin.cluster))

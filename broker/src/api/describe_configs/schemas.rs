@@ -17,13 +17,13 @@ use super::{
 const SCHEMAS_SETTING: &str = "milena.schemas";
 
 /// Returns whether the request is for the virtual config `milena.schemas`.
-pub fn is_requested(resource: &DescribeConfigsResource) -> bool {
+pub(crate) fn is_requested(resource: &DescribeConfigsResource) -> bool {
     is_requested_alone(resource, BROKER, SCHEMAS_SETTING)
 }
 
 /// Returns a list with the schema registry's port, or an empty list if clients of this listener cannot use
 /// the registry. Fails instead if it has schemas, so that those clients do not conclude that a topic has none.
-pub fn describe(call: &Call) -> Result<Vec<DescribeConfigsResourceResult>, Refusal> {
+pub(crate) fn describe(call: &Call) -> Result<Vec<DescribeConfigsResourceResult>, Refusal> {
     let peer = call.peer();
     let is_used = call.node.view().image.topic(milena_registry::TOPIC).is_some();
     if let Some((_, Some(only))) = call.node.schemas.port.get()

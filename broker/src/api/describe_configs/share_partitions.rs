@@ -43,12 +43,12 @@ struct Records {
 }
 
 /// Returns whether the request is for the virtual config `milena.share.partitions`.
-pub fn is_requested(resource: &DescribeConfigsResource) -> bool {
+pub(crate) fn is_requested(resource: &DescribeConfigsResource) -> bool {
     is_requested_alone(resource, GROUP, SHARE_PARTITIONS_SETTING)
 }
 
 /// Lists a share group's in-flight records by partition. Omits the topics that the client may not describe.
-pub async fn describe(
+pub(crate) async fn describe(
     call: &Call,
     queues: &Queues,
     resource: &DescribeConfigsResource,

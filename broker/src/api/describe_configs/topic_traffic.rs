@@ -27,12 +27,12 @@ use super::{
 const TOPIC_BYTES: usize = 1024;
 
 /// Returns whether the request is for this virtual config.
-pub fn is_requested(resource: &DescribeConfigsResource) -> bool {
+pub(crate) fn is_requested(resource: &DescribeConfigsResource) -> bool {
     is_requested_alone(resource, BROKER, TOPIC_TRAFFIC_CONFIG)
 }
 
 /// Lists the topics that the client may describe.
-pub async fn describe(
+pub(crate) async fn describe(
     call: &Call,
     resource: &DescribeConfigsResource,
 ) -> Result<Vec<DescribeConfigsResourceResult>, Refusal> {

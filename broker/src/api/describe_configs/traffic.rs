@@ -18,12 +18,12 @@ use super::{
 const TRAFFIC_SETTING: &str = "milena.traffic";
 
 /// Returns whether the request is for the virtual config `milena.traffic`.
-pub fn is_requested(resource: &DescribeConfigsResource) -> bool {
+pub(crate) fn is_requested(resource: &DescribeConfigsResource) -> bool {
     is_requested_alone(resource, BROKER, TRAFFIC_SETTING)
 }
 
 /// Lists the traffic, largest first. The names of topics that the client may not describe are hidden.
-pub async fn describe(
+pub(crate) async fn describe(
     call: &Call,
     resource: &DescribeConfigsResource,
 ) -> Result<Vec<DescribeConfigsResourceResult>, Refusal> {

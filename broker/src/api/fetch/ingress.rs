@@ -21,7 +21,12 @@ const VERSION: i16 = 12;
 ///
 /// OFFSET_OUT_OF_RANGE is returned only if the leader confirms it, because it makes the consumer reset its
 /// offset and so skip or repeat records.
-pub async fn check_errors(call: &Call, peers: &Peers, view: &View, responses: &mut [PartitionResponse]) {
+pub(crate) async fn check_errors(
+    call: &Call,
+    peers: &Peers,
+    view: &View,
+    responses: &mut [PartitionResponse],
+) {
     let mut for_leaders = ForLeaders::new(FetchRequest::default().with_max_bytes(0));
     let mut unconfirmed = Vec::new();
     for response in responses {

@@ -25,14 +25,14 @@ const INITIAL_EPOCH: i32 = 0;
 const FINAL_EPOCH: i32 = -1;
 
 /// A fetch request in progress.
-pub struct Fetch {
+pub(crate) struct Fetch {
     of: Kind,
     /// The records available so far. `None` until the request waits.
     backlog: Option<Backlog>,
 }
 
 /// The result of trying to read a request's partitions.
-pub enum Attempt {
+pub(crate) enum Attempt {
     /// The partitions that changed since the last response.
     Ready(Vec<PartitionResponse>),
     /// The response would exceed a quota. Nothing was read, so the next request finds the same changes.
@@ -55,7 +55,7 @@ impl Fetch {
     ///
     /// # Errors
     /// FETCH_SESSION_ID_NOT_FOUND, INVALID_FETCH_SESSION_EPOCH, FETCH_SESSION_TOPIC_ID_ERROR.
-    pub fn begin(
+    pub(crate) fn begin(
         call: &Call,
         fetch_sessions: &SessionCache,
         request: &FetchRequest,
@@ -80,7 +80,7 @@ impl Fetch {
     }
 
     /// Returns the mailbox that wakes this request when one of its partitions changes.
-    pub fn mailbox(&self) -> Arc<Mailbox> {
+    pub(crate) fn mailbox(&self) -> Arc<Mailbox> {
         match &self.of {
             Kind::Full { session, .. } => session.mailbox().clone(),
             Kind::Incremental { session, .. } => session.state().session.mailbox().clone(),
@@ -88,7 +88,7 @@ impl Fetch {
     }
 
     /// Returns the topics for which Kubernetes RBAC has not yet decided whether the client may read them.
-    pub fn unknown_topics(&self, view: &View, permissions: &Permissions) -> Vec<Arc<str>> {
+    pub(crate) fn unknown_topics(&self, view: &View, permissions: &Permissions) -> Vec<Arc<str>> {
         if !permissions.uses_rbac() {
             return Vec::new();
         }
@@ -99,7 +99,7 @@ impl Fetch {
     }
 
     /// Returns the number of leaders whose partitions the request reads. Only an ingress has several.
-    pub fn count_leaders(&self, call: &Call) -> usize {
+    pub(crate) fn count_leaders(&self, call: &Call) -> usize {
         let view = call.node.view();
         let count = |session: &Session| {
             let leaders =
@@ -116,7 +116,7 @@ impl Fetch {
     ///
     /// # Errors
     /// INVALID_FETCH_SESSION_EPOCH if a newer request of the same session has arrived.
-    pub fn try_read(
+    pub(crate) fn try_read(
         &mut self,
         view: &Arc<View>,
         params: &FetchParams,
@@ -146,7 +146,7 @@ impl Fetch {
     }
 
     /// Returns the session of a full fetch, whose response lists the unchanged partitions too.
-    pub fn full_session(&self) -> Option<&Session> {
+    pub(crate) fn full_session(&self) -> Option<&Session> {
         match &self.of {
             Kind::Full { session, .. } => Some(session),
             Kind::Incremental { .. } => None,
@@ -154,7 +154,7 @@ impl Fetch {
     }
 
     /// Finishes the request. Returns the session ID for the client's next request, or 0 for no session.
-    pub fn end(self, call: &Call, fetch_sessions: &SessionCache) -> i32 {
+    pub(crate) fn end(self, call: &Call, fetch_sessions: &SessionCache) -> i32 {
         match self.of {
             Kind::Incremental { session, .. } => session.id,
             Kind::Full { mut session, keep } => {

@@ -19,7 +19,7 @@ const STORAGE_ERRORS: i16 = 6;
 const REPORTS_LEADER: i16 = 16;
 
 /// A Fetch response that is being built.
-pub struct ResponseBuilder<'a> {
+pub(crate) struct ResponseBuilder<'a> {
     call: &'a Call,
     view: &'a View,
     rack: &'a str,
@@ -33,13 +33,13 @@ pub struct ResponseBuilder<'a> {
 impl<'a> ResponseBuilder<'a> {
     /// Creates an empty response. `read_replica` is this broker's ID if every response must name it as the
     /// preferred read replica, which kafka-python needs to keep reading from a follower.
-    pub fn new(call: &'a Call, view: &'a View, rack: &'a str, read_replica: Option<i32>) -> Self {
+    pub(crate) fn new(call: &'a Call, view: &'a View, rack: &'a str, read_replica: Option<i32>) -> Self {
         let read_replica = read_replica.unwrap_or(-1);
         ResponseBuilder { call, view, rack, read_replica, topics: Vec::new(), leaders: Vec::new() }
     }
 
     /// Adds every partition of a full fetch. `changed` must be in request order.
-    pub fn add_all(&mut self, session: &Session, changed: Vec<PartitionResponse>) {
+    pub(crate) fn add_all(&mut self, session: &Session, changed: Vec<PartitionResponse>) {
         let mut changed = changed.into_iter();
         for (topic, count, listed) in session.listed_topics() {
             let mut partitions = Vec::with_capacity(count);
@@ -56,7 +56,7 @@ impl<'a> ResponseBuilder<'a> {
     }
 
     /// Adds the partitions of an incremental fetch.
-    pub fn add_changed(&mut self, changed: Vec<PartitionResponse>) {
+    pub(crate) fn add_changed(&mut self, changed: Vec<PartitionResponse>) {
         let mut last = None;
         for response in changed {
             let (topic, partition) = (response.topic.clone(), self.convert(response));
@@ -71,7 +71,7 @@ impl<'a> ResponseBuilder<'a> {
     }
 
     /// Returns the response.
-    pub fn finish(self, session_id: i32) -> FetchResponseData {
+    pub(crate) fn finish(self, session_id: i32) -> FetchResponseData {
         let endpoints = endpoint::of_leaders(self.call, self.view, self.leaders);
         FetchResponseData { error_code: 0, session_id, topics: self.topics, endpoints }
     }

@@ -7,7 +7,7 @@ use kafka_protocol::{ResponseError, messages::incremental_alter_configs_request:
 use milena_admin::ReplicaIntegrity;
 use milena_auth::acl::AclOperation;
 use milena_control::Refusal;
-use milena_replicas::stalls::aside;
+use milena_isolation::aside;
 use milena_storage::Log;
 
 use crate::api::{
@@ -16,7 +16,7 @@ use crate::api::{
 };
 
 /// Returns the value if the request sets this key and no other.
-pub fn command(resource: &AlterConfigsResource) -> Option<&str> {
+pub(crate) fn command(resource: &AlterConfigsResource) -> Option<&str> {
     let [edit] = resource.configs.as_slice() else { return None };
     let is_set = resource.resource_type == TOPIC && edit.config_operation == 0;
     (is_set && edit.name.as_str() == ReplicaIntegrity::CONFIG)
@@ -24,7 +24,12 @@ pub fn command(resource: &AlterConfigsResource) -> Option<&str> {
 }
 
 /// Starts `command`, without waiting for its result.
-pub async fn start(call: &Call, topic: &str, command: &str, validate_only: bool) -> Result<(), Refusal> {
+pub(crate) async fn start(
+    call: &Call,
+    topic: &str,
+    command: &str,
+    validate_only: bool,
+) -> Result<(), Refusal> {
     check_permissions(call, AclOperation::AlterConfigs, TOPIC, topic).await?;
     let (view, skip) = (call.node.view(), parse_skip(command));
     let Some(id) = view.image.topic(topic).map(|topic| topic.id) else {

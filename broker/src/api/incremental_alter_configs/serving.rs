@@ -13,7 +13,7 @@ use crate::api::{
 
 /// Returns the mirror's name and the value, if the request sets `milena.mirror.NAME.serving` and no other
 /// key.
-pub fn order(resource: &AlterConfigsResource) -> Option<(&str, &str)> {
+pub(crate) fn order(resource: &AlterConfigsResource) -> Option<(&str, &str)> {
     let [edit] = resource.configs.as_slice() else { return None };
     let mirror = edit.name.strip_prefix("milena.mirror.")?.strip_suffix(".serving")?;
     let is_set = resource.resource_type == BROKER && edit.config_operation == 0;
@@ -21,7 +21,7 @@ pub fn order(resource: &AlterConfigsResource) -> Option<(&str, &str)> {
 }
 
 /// Sets which cluster serves a mirror's topics in the KafkaMirror. Does not wait for the cutover or failback.
-pub async fn set(call: &Call, mirror: &str, value: &str, validate_only: bool) -> Result<(), Refusal> {
+pub(crate) async fn set(call: &Call, mirror: &str, value: &str, validate_only: bool) -> Result<(), Refusal> {
     check_permissions(call, AclOperation::AlterConfigs, BROKER, "").await?;
     let (serving, without_source) = match value {
         "Source" => (Serving::Source, false),

@@ -34,7 +34,7 @@ impl ProduceCall {
 
 /// Returns whether authorizing the request needs a Kubernetes access review, because no RBAC result is cached
 /// for one of its topics or for its transactional ID.
-pub fn needs_prefetch(call: &Call, request: &ProduceRequest) -> bool {
+pub(crate) fn needs_prefetch(call: &Call, request: &ProduceRequest) -> bool {
     call.permissions.uses_rbac() && {
         let (topics, id) = (topics(call, request), transactional_id(request));
         call.permissions.needs_review(WRITE, AclResourceType::Topic, topics.iter().map(String::as_str))
@@ -43,7 +43,7 @@ pub fn needs_prefetch(call: &Call, request: &ProduceRequest) -> bool {
 }
 
 /// Fetches the request's permissions from Kubernetes.
-pub async fn prefetch(call: &Call, request: &ProduceRequest) {
+pub(crate) async fn prefetch(call: &Call, request: &ProduceRequest) {
     let topics = topics(call, request);
     call.prefetch_permissions(WRITE, AclResourceType::Topic, topics.iter().map(String::as_str)).await;
     call.prefetch_permissions(WRITE, AclResourceType::TransactionalId, transactional_id(request)).await;

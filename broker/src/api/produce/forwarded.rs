@@ -68,7 +68,7 @@ impl Unconfirmed {
 }
 
 impl<'a> IngressLink<'a> {
-    pub fn new(broker: &'a Broker, ingress: Arc<Peer>) -> Self {
+    pub(crate) fn new(broker: &'a Broker, ingress: Arc<Peer>) -> Self {
         IngressLink { broker, ingress: Requester::new(ingress), unconfirmed: Mutex::default() }
     }
 
@@ -76,7 +76,7 @@ impl<'a> IngressLink<'a> {
     ///
     /// # Errors
     /// The request is malformed.
-    pub async fn dispatch(
+    pub(crate) async fn dispatch(
         &self,
         request: IngressRequest,
     ) -> Result<impl Future<Output = Vec<BatchResult>>, CallError> {

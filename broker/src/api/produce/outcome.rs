@@ -44,7 +44,7 @@ pub(super) enum Outcome {
 }
 
 impl Outcome {
-    pub fn partition(&self) -> i32 {
+    pub(crate) fn partition(&self) -> i32 {
         match self {
             Outcome::Routed(Batch { replica, .. }, _) | Outcome::Appended(replica, _) => replica.index,
             Outcome::Forwarded(index) | Outcome::Proxied(index) | Outcome::FromLeader(index, _) => *index,
@@ -59,7 +59,7 @@ pub struct Outcomes(pub(super) Vec<Outcome>);
 
 impl Outcomes {
     /// Clears the buffer for reuse, and frees the capacity that a large request needed.
-    pub fn again(mut self) -> Outcomes {
+    pub(crate) fn again(mut self) -> Outcomes {
         self.0.clear();
         self.0.shrink_to(KEPT_OUTCOMES);
         self

@@ -28,7 +28,7 @@ const UNVERIFIED: Guard = Guard::Verified { leader_epoch: -1, last_marker: None 
 /// Collects the partitions of a Produce request that the transaction coordinator must verify or add to the
 /// transaction.
 #[derive(Default)]
-pub struct VerificationBuilder {
+pub(crate) struct VerificationBuilder {
     partitions: Topics,
     producer: Option<Producer>,
 }
@@ -36,7 +36,7 @@ pub struct VerificationBuilder {
 impl VerificationBuilder {
     /// Collects the partition of a batch that will be appended locally, if the transaction coordinator must
     /// verify it or add it to the transaction. Returns the transaction check that the append must pass.
-    pub fn note(
+    pub(crate) fn note(
         &mut self,
         call: &Call,
         request: &ProduceRequest,
@@ -66,7 +66,7 @@ impl VerificationBuilder {
     ///
     /// The partition is added again for every batch, because the local log lags behind the source's and
     /// cannot show whether the transaction already includes the partition.
-    pub fn record_proxied_batch(&mut self, call: &Call, replica: &Partition, batch: &BatchHeader) {
+    pub(crate) fn record_proxied_batch(&mut self, call: &Call, replica: &Partition, batch: &BatchHeader) {
         if batch.is_transactional() && call.head.api_version >= ADDS_PARTITIONS {
             self.add(replica, batch);
         }
@@ -79,7 +79,7 @@ impl VerificationBuilder {
 
     /// Builds the request that asks the transaction coordinator to verify the collected partitions or to add
     /// them to the transaction. Returns `None` if there are no such partitions.
-    pub fn membership(self, call: &Call, request: &ProduceRequest) -> Option<Membership> {
+    pub(crate) fn membership(self, call: &Call, request: &ProduceRequest) -> Option<Membership> {
         let adds = call.head.api_version >= ADDS_PARTITIONS;
         Some(Membership {
             producer: self.producer?,
@@ -92,7 +92,7 @@ impl VerificationBuilder {
 
 /// Returns the default transaction check. An append must pass it if the transaction coordinator was not asked
 /// about the partition.
-pub fn guard(call: &Call, request: &ProduceRequest) -> Guard {
+pub(crate) fn guard(call: &Call, request: &ProduceRequest) -> Guard {
     let verifies = call.node.config().transaction_verification;
     match transactional_id(request) {
         Some(_) if verifies || call.head.api_version >= ADDS_PARTITIONS => UNVERIFIED,
@@ -103,7 +103,7 @@ pub fn guard(call: &Call, request: &ProduceRequest) -> Guard {
 
 /// Sets the transaction check of each local batch, and returns the request that the coordinator must approve first.
 /// Usually there is none, because the transaction has already written to these partitions, or there is no transaction.
-pub fn prepare(call: &Call, request: &ProduceRequest, outcomes: &mut Outcomes) -> Option<Membership> {
+pub(crate) fn prepare(call: &Call, request: &ProduceRequest, outcomes: &mut Outcomes) -> Option<Membership> {
     if request.transactional_id.is_empty() || guard(call, request) == Guard::Epoch {
         return None;
     }
@@ -151,7 +151,7 @@ fn writer(header: &BatchHeader) -> Producer {
 }
 
 /// Converts the coordinator's error for a partition, if any, to one that the client understands.
-pub fn coordinator_error(call: &Call, errors: &Codes, replica: &Partition) -> Option<PartitionError> {
+pub(crate) fn coordinator_error(call: &Call, errors: &Codes, replica: &Partition) -> Option<PartitionError> {
     if errors.is_empty() {
         return None;
     }
@@ -188,7 +188,7 @@ pub fn coordinator_error(call: &Call, errors: &Codes, replica: &Partition) -> Op
 /// For such a producer, the error can only mean that it is retrying a batch that the partition's producer
 /// state no longer remembers. The producer can recover by aborting the transaction, which gives it a new
 /// epoch.
-pub fn to_recoverable_error(call: &Call, error: PartitionError) -> PartitionError {
+pub(crate) fn to_recoverable_error(call: &Call, error: PartitionError) -> PartitionError {
     let has_epoch = call.head.api_version >= ADDS_PARTITIONS;
     match error.code {
         ResponseError::UnknownProducerId if has_epoch => {

@@ -28,7 +28,7 @@ const WAIT: Duration = Duration::from_secs(1);
 const NAMED_FAILURES: usize = 3;
 
 /// Creates the topics that the heartbeat found missing, and adds any errors to its status.
-pub async fn create(call: &Call, mirrors: &Arc<Mirrors>, heartbeat: &mut Heartbeat) {
+pub(crate) async fn create(call: &Call, mirrors: &Arc<Mirrors>, heartbeat: &mut Heartbeat) {
     let topics = std::mem::take(&mut heartbeat.missing_topics);
     let status = heartbeat.status.iter_mut().find(|status| status.code == StatusCode::MissingInternalTopics);
     let Some(status) = status else { return };
@@ -51,7 +51,11 @@ pub async fn create(call: &Call, mirrors: &Arc<Mirrors>, heartbeat: &mut Heartbe
 /// Returns whether the heartbeat may be proxied to a mirror's source cluster. That cluster would create the
 /// group's missing internal topics with the mirror's credentials, so this broker must check that the client
 /// itself may create them.
-pub async fn may_create_topics_at_source(call: &Call, mirrors: &Mirrors, member: &HeartbeatRequest) -> bool {
+pub(crate) async fn may_create_topics_at_source(
+    call: &Call,
+    mirrors: &Mirrors,
+    member: &HeartbeatRequest,
+) -> bool {
     let Some(topology) = &member.topology else { return true };
     if !mirrors.relay.follows_group(&member.group_id) {
         return true;

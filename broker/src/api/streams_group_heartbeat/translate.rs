@@ -24,7 +24,10 @@ use crate::api::{
 /// Rebalance timeout that a client sends if the timeout has not changed.
 const SAME_TIMEOUT: i32 = -1;
 
-pub fn request(call: &Call, request: &StreamsGroupHeartbeatRequest) -> Result<HeartbeatRequest, Refusal> {
+pub(crate) fn request(
+    call: &Call,
+    request: &StreamsGroupHeartbeatRequest,
+) -> Result<HeartbeatRequest, Refusal> {
     let topology = |topology: &request_types::Topology| {
         Arc::new(Topology::new(topology.epoch, topology.subtopologies.iter().map(subtopology).collect()))
     };
@@ -117,7 +120,7 @@ fn offsets(list: &[request_types::TaskOffset]) -> Result<TaskOffsets, Refusal> {
     Ok(offsets)
 }
 
-pub fn response(heartbeat: Heartbeat) -> StreamsGroupHeartbeatResponse {
+pub(crate) fn response(heartbeat: Heartbeat) -> StreamsGroupHeartbeatResponse {
     let [active_tasks, standby_tasks, warmup_tasks] = Role::ALL.map(|role| {
         let lists = by_subtopology(heartbeat.tasks.as_ref()?, role).into_iter();
         Some(

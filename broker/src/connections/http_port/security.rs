@@ -27,7 +27,7 @@ const LOGIN_LIFETIME: Duration = Duration::from_secs(60);
 
 /// An HTTP port's TLS and authentication configuration, derived from the Kafka listeners at one point
 /// in time.
-pub struct Security {
+pub(crate) struct Security {
     /// The service's name in error messages.
     title: &'static str,
     /// The listener name under which failed authentications are logged.
@@ -40,24 +40,24 @@ pub struct Security {
 }
 
 /// Caches an HTTP port's security configuration, and rebuilds it when the Kafka listeners change.
-pub struct SecurityCache {
+pub(crate) struct SecurityCache {
     service: Service,
     current: Mutex<Option<Arc<Security>>>,
 }
 
 /// What an HTTP port serves.
-pub enum Service {
+pub(crate) enum Service {
     Registry,
     /// The REST API, with the name of the only Kafka listener whose clients it accepts.
     Rest(Option<String>),
 }
 
 impl SecurityCache {
-    pub fn new(service: Service) -> SecurityCache {
+    pub(crate) fn new(service: Service) -> SecurityCache {
         SecurityCache { service, current: Mutex::default() }
     }
 
-    pub fn current(&self, node: &Node) -> Arc<Security> {
+    pub(crate) fn current(&self, node: &Node) -> Arc<Security> {
         let served = node.control.listeners(node.id).borrow().served.clone();
         let address = |served: &Option<Arc<ServedListeners>>| served.as_ref().map(Arc::as_ptr);
         let mut known = self.current.lock();
@@ -108,7 +108,7 @@ impl Security {
     }
 
     /// Performs the TLS handshake if the client starts one.
-    pub async fn admit(&self, connection: Connection, node: &Node) -> io::Result<Connection> {
+    pub(crate) async fn admit(&self, connection: Connection, node: &Node) -> io::Result<Connection> {
         if timeout(FIRST_BYTE_TIMEOUT, connection.peek_byte()).await?? != TLS_HANDSHAKE {
             return Ok(connection);
         }
@@ -124,7 +124,7 @@ impl Security {
 }
 
 /// A connected client.
-pub struct HttpClient {
+pub(crate) struct HttpClient {
     peer: Arc<Peer>,
     is_encrypted: bool,
     /// The security configuration at the time of the TLS handshake.
@@ -143,13 +143,13 @@ struct CachedAuthentication {
 }
 
 impl HttpClient {
-    pub fn new(connection: &Connection, at_handshake: Arc<Security>) -> HttpClient {
+    pub(crate) fn new(connection: &Connection, at_handshake: Arc<Security>) -> HttpClient {
         let (peer, is_encrypted) = (connection.peer().clone(), connection.is_encrypted());
         HttpClient { peer, is_encrypted, at_handshake, login: Mutex::default() }
     }
 
     /// Authenticates a request with the given `Authorization` header.
-    pub async fn log_in(
+    pub(crate) async fn log_in(
         &self,
         broker: &Broker,
         security: Arc<Security>,

@@ -46,7 +46,7 @@ impl ReadMode {
 impl Session {
     /// Replaces the partitions with those of a full fetch, and queues each that is new or has changed. As in
     /// Kafka, a partition that is listed twice gets its first position and its last parameters.
-    pub fn begin_full_fetch<P>(&mut self, topics: impl IntoIterator<Item = (TopicKey, P)>)
+    pub(crate) fn begin_full_fetch<P>(&mut self, topics: impl IntoIterator<Item = (TopicKey, P)>)
     where
         P: IntoIterator<Item = (i32, PartitionParams)>,
     {
@@ -90,7 +90,7 @@ impl Session {
     }
 
     /// Converts the session of a completed full fetch to an incremental session.
-    pub fn into_incremental(self) -> Session {
+    pub(crate) fn into_incremental(self) -> Session {
         Session { listing: Listing::default(), ..self }
     }
 
@@ -116,7 +116,7 @@ impl Session {
 
     /// Returns the topics of a full fetch in request order. Each comes with its number of partitions, and with
     /// their indexes and offsets.
-    pub fn listed_topics(
+    pub(crate) fn listed_topics(
         &self,
     ) -> impl Iterator<Item = (&TopicKey, usize, impl Iterator<Item = (i32, SentOffsets)>)> {
         let topic = move |number: u32| self.entry(number).map(|entry| &entry.topic);
@@ -128,7 +128,7 @@ impl Session {
     }
 
     /// Returns the session's memory as a number of partitions. Free slots and topic names count too.
-    pub fn weight(&self) -> usize {
+    pub(crate) fn weight(&self) -> usize {
         self.slots.len() + self.name_bytes / PARTITION_BYTES
     }
 }

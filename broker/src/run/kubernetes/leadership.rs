@@ -13,7 +13,7 @@ const DISK_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// Asks the operator, through the Lease, to move partition leadership off this broker while writes cannot
 /// succeed. That is the case if a disk has only its reserved space left, or if no follower is reachable
 /// (`cut_off`). Partitions without another eligible replica keep their leader.
-pub async fn publish_availability(
+pub(crate) async fn publish_availability(
     dirs: Arc<LogDirs>,
     mut cut_off: watch::Receiver<bool>,
     kubernetes: Arc<Kubernetes>,

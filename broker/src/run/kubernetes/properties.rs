@@ -4,7 +4,7 @@ use milena_crds::configs::Config;
 use tracing::warn;
 
 /// Returns the entries of `text`. An invalid entry is skipped, so that it cannot keep the broker from starting.
-pub fn parse(text: &str) -> Config {
+pub(crate) fn parse(text: &str) -> Config {
     let entries = milena_text::properties::parse(text).filter_map(|entry| {
         entry
             .inspect_err(

@@ -13,7 +13,7 @@ const STALLED_CATCH_UP_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Tracks how far a broker has come in rejoining the ISRs of its partitions since it started.
 #[derive(Debug, Default)]
-pub struct CatchUp(Mutex<Stage>);
+pub(crate) struct CatchUp(Mutex<Stage>);
 
 #[derive(Debug, Default)]
 enum Stage {
@@ -32,7 +32,7 @@ type Backlog = (usize, i64);
 impl CatchUp {
     /// Returns the number of out-of-sync partitions during catch-up. After the broker has caught up once,
     /// always returns `None`.
-    pub fn behind(&self, node: &Node) -> Option<usize> {
+    pub(crate) fn behind(&self, node: &Node) -> Option<usize> {
         let mut stage = self.0.lock();
         if matches!(*stage, Stage::Done) {
             return None;

@@ -15,7 +15,7 @@ const RECOVERY_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// Hands over leadership, unless the API server is down. Flushes the logs meanwhile, so that little is left to
 /// flush at the end, and little is lost if the node powers off before then.
-pub async fn hand_over_and_flush(running: &Running, kubernetes: &Kubernetes) {
+pub(crate) async fn hand_over_and_flush(running: &Running, kubernetes: &Kubernetes) {
     let node = &running.broker().node;
     let hand_over = async {
         tokio::select! {

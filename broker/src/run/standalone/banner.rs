@@ -13,12 +13,12 @@ use serde::Serialize;
 use crate::run::DEFAULT_CONSOLE_ADDRESS;
 
 /// Name of the file in the data directory that lists the addresses of a running process.
-pub const ADDRESSES_FILE: &str = "addresses.json";
+pub(crate) const ADDRESSES_FILE: &str = "addresses.json";
 
 /// The addresses that a process serves. The JSON field names are a stable interface.
 #[derive(Default, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Addresses {
+pub(crate) struct Addresses {
     /// The process ID, which reveals a file that a killed process left behind.
     pub pid: u32,
     pub bootstrap_servers: String,
@@ -32,7 +32,7 @@ pub struct Addresses {
 
 /// The first broker's address on a configured listener.
 #[derive(Serialize)]
-pub struct ListenerAddress {
+pub(crate) struct ListenerAddress {
     pub name: String,
     pub tls: bool,
     pub address: String,
@@ -40,13 +40,13 @@ pub struct ListenerAddress {
 
 impl Addresses {
     /// Writes the file atomically, because programs poll for it.
-    pub fn write(&self, path: &Path) -> io::Result<()> {
+    pub(crate) fn write(&self, path: &Path) -> io::Result<()> {
         StateFile::at(path).unsynced().write(&serde_json::to_vec_pretty(self)?)
     }
 }
 
 /// Formats an address, with `localhost` for 127.0.0.1.
-pub fn display_address(address: SocketAddr) -> String {
+pub(crate) fn display_address(address: SocketAddr) -> String {
     match address.ip() == Ipv4Addr::LOCALHOST {
         true => format!("localhost:{}", address.port()),
         false => address.to_string(),
@@ -54,7 +54,7 @@ pub fn display_address(address: SocketAddr) -> String {
 }
 
 /// Returns a shell word that runs this binary from any directory.
-pub fn program() -> String {
+pub(crate) fn program() -> String {
     let invoked = PathBuf::from(env::args_os().next().unwrap_or_default());
     let is_on_path = invoked.components().count() == 1;
     let path = if is_on_path { invoked } else { std::path::absolute(&invoked).unwrap_or(invoked) };
@@ -62,7 +62,7 @@ pub fn program() -> String {
 }
 
 /// The content of the startup banner.
-pub struct Banner<'a> {
+pub(crate) struct Banner<'a> {
     pub addresses: &'a Addresses,
     /// The shell word that runs this binary.
     pub program: &'a str,
@@ -77,7 +77,7 @@ pub struct Banner<'a> {
 impl Banner<'_> {
     /// Returns the banner as an aligned table for a terminal. Pipes and files get another wording, which
     /// `pytest-milena` and the Kafka image parse.
-    pub fn render(&self, is_terminal: bool) -> String {
+    pub(crate) fn render(&self, is_terminal: bool) -> String {
         let (version, server) = (env!("CARGO_PKG_VERSION"), &self.addresses.bootstrap_servers);
         let rows = self.rows();
         let width = rows.iter().map(|row| row.label.len()).max().unwrap_or_default();

@@ -26,7 +26,7 @@ use crate::{
 };
 
 /// Registers all brokers, elects leaders, and starts serving clients.
-pub async fn start_all(
+pub(crate) async fn start_all(
     cli: &Cli,
     standalone: &Arc<Standalone>,
     values: &Values,
@@ -80,14 +80,14 @@ pub async fn start_all(
 
 /// A broker's identity toward other brokers, and the listener that they connect to. There is no listener if
 /// the cluster has only one broker.
-pub struct InternalPort {
+pub(crate) struct InternalPort {
     pub identity: Identity,
     pub listener: Option<Listener>,
     pub endpoint: Option<Endpoint>,
 }
 
 impl InternalPort {
-    pub async fn open(alone: bool) -> Result<InternalPort, ServeError> {
+    pub(crate) async fn open(alone: bool) -> Result<InternalPort, ServeError> {
         let key = KeyPair::generate().map_err(|error| error.to_string())?;
         let identity = Identity::new(&key)?;
         if alone {
@@ -101,7 +101,12 @@ impl InternalPort {
 }
 
 /// Returns the registration of a broker.
-pub fn broker_info(cli: &Cli, number: i32, listener: &Listener, internal: Option<Endpoint>) -> BrokerInfo {
+pub(crate) fn broker_info(
+    cli: &Cli,
+    number: i32,
+    listener: &Listener,
+    internal: Option<Endpoint>,
+) -> BrokerInfo {
     BrokerInfo {
         host: advertised_host(cli),
         port: listener.address().port(),
@@ -118,7 +123,7 @@ pub fn broker_info(cli: &Cli, number: i32, listener: &Listener, internal: Option
 
 /// Creates a broker and its startup configuration: the shared values plus the KafkaCluster's overrides for
 /// this broker.
-pub fn broker(
+pub(crate) fn broker(
     id: i32,
     values: &Values,
     standalone: &Arc<Standalone>,

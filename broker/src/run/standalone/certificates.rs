@@ -20,7 +20,7 @@ const MAX_BYTES: u64 = 1024 * 1024;
 
 /// The source of the TLS certificates for the listeners of a standalone process: the user's files, or a
 /// generated CA.
-pub struct Certificates {
+pub(crate) struct Certificates {
     given: Option<(PathBuf, PathBuf)>,
     /// Directory of the CA.
     dir: PathBuf,
@@ -36,7 +36,11 @@ impl Certificates {
     ///
     /// # Errors
     /// `--data-dir` names no directory.
-    pub fn new(cli: &Cli, keystore: Option<&Path>, names: Vec<String>) -> Result<Certificates, String> {
+    pub(crate) fn new(
+        cli: &Cli,
+        keystore: Option<&Path>,
+        names: Vec<String>,
+    ) -> Result<Certificates, String> {
         let dir = super::main_dir(cli)?.to_owned();
         let given = match (&cli.tls_cert, &cli.tls_key, keystore) {
             (Some(certificate), Some(key), _) => Some((certificate.clone(), key.clone())),
@@ -56,7 +60,7 @@ impl Certificates {
     ///
     /// # Errors
     /// A file cannot be read, or the CA cannot be created.
-    pub fn current(&mut self, now: i64) -> Result<(String, String), String> {
+    pub(crate) fn current(&mut self, now: i64) -> Result<(String, String), String> {
         if let Some((certificate, key)) = &self.given {
             return Ok((read(certificate)?, read(key)?));
         }
@@ -75,7 +79,11 @@ impl Certificates {
     ///
     /// # Errors
     /// The file cannot be read, or the CA cannot be created.
-    pub fn client_authorities(&mut self, truststore: Option<&Path>, now: i64) -> Result<String, String> {
+    pub(crate) fn client_authorities(
+        &mut self,
+        truststore: Option<&Path>,
+        now: i64,
+    ) -> Result<String, String> {
         let given = truststore.map(read).transpose()?.unwrap_or_default();
         if self.authority.is_none() && truststore.is_none() {
             self.authority = Some(self.open_authority(now)?);
@@ -85,7 +93,7 @@ impl Certificates {
     }
 
     /// Returns the path of the CA certificate if the generated CA issued the server certificate.
-    pub fn authority_file(&self) -> Option<PathBuf> {
+    pub(crate) fn authority_file(&self) -> Option<PathBuf> {
         self.issued.is_some().then(|| self.dir.join(CERTIFICATE))
     }
 

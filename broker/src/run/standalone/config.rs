@@ -15,14 +15,14 @@ use super::{
 use crate::cli::Cli;
 
 /// Validates the broker configs of `--config`.
-pub fn from_command_line(cli: &Cli) -> Result<Values, String> {
+pub(crate) fn from_command_line(cli: &Cli) -> Result<Values, String> {
     let given: Config =
         cli.config.iter().map(|(name, value)| (name.clone(), value.as_str().into())).collect();
     Values::new(given).map_err(|error| format!("--config: {error}"))
 }
 
 /// The brokers of this start.
-pub struct BrokerPlan {
+pub(crate) struct BrokerPlan {
     pub ids: Vec<i32>,
     /// The configuration that the brokers share.
     values: Values,
@@ -32,7 +32,7 @@ pub struct BrokerPlan {
 impl BrokerPlan {
     /// Stores the plan, and returns the brokers' configuration. Call this once all ports are bound, so that
     /// the flags of a failed start do not become the next start's defaults.
-    pub fn commit(self, standalone: &Standalone) -> Result<Arc<Values>, String> {
+    pub(crate) fn commit(self, standalone: &Standalone) -> Result<Arc<Values>, String> {
         // A broker with a full disk must still start.
         if let Err(error) = standalone.remember_config(&self.to_remember) {
             warn!(%error, "cannot store the startup config; pass the same --config flags at the next start");
@@ -44,7 +44,7 @@ impl BrokerPlan {
 }
 
 /// Decides which brokers run, and with which configuration.
-pub fn configure_brokers(
+pub(crate) fn configure_brokers(
     cli: &mut Cli,
     data: &ClusterData,
     new_ids: &NewIds,

@@ -16,10 +16,10 @@ use crate::cli::Cli;
 /// Name of the subdirectory that holds the cluster metadata in standalone mode. The name was chosen because
 /// Apache Kafka ignores it. A subdirectory with any other name would keep Kafka from starting on the same
 /// data directory.
-pub const OBJECTS: &str = "__cluster_metadata-1";
+pub(crate) const OBJECTS: &str = "__cluster_metadata-1";
 
 /// The first broker's log directories, and the control plane that is stored there.
-pub struct ClusterData {
+pub(crate) struct ClusterData {
     /// The log directory that holds the cluster metadata.
     pub main_path: PathBuf,
     pub first_id: i32,
@@ -29,7 +29,7 @@ pub struct ClusterData {
 
 impl ClusterData {
     /// Locks and opens the directories of `--data-dir`.
-    pub fn open(cli: &Cli, new_ids: &NewIds) -> Result<ClusterData, String> {
+    pub(crate) fn open(cli: &Cli, new_ids: &NewIds) -> Result<ClusterData, String> {
         // Open the first broker's log directories before the cluster metadata. The metadata is stored in one of
         // these directories, and that directory's lock protects it too. If a directory already has a node ID, for
         // example because Apache Kafka wrote it, the broker keeps that ID.
@@ -58,7 +58,7 @@ impl ClusterData {
     }
 
     /// Opens the log directories of the other brokers. Returns the directories of all brokers, in the order of `ids`.
-    pub fn into_broker_dirs(self, cli: &Cli, ids: &[i32]) -> Result<Vec<Arc<LogDirs>>, String> {
+    pub(crate) fn into_broker_dirs(self, cli: &Cli, ids: &[i32]) -> Result<Vec<Arc<LogDirs>>, String> {
         // In a copy of the whole cluster, the logs are as old as the metadata.
         let open = if self.first_dirs.were_copied() { open_dirs } else { open_member_dirs };
         let mut dirs = vec![self.first_dirs];
@@ -73,7 +73,7 @@ impl ClusterData {
 
 /// Returns the data directory that holds the metadata, or else the first one. Directories may be listed in
 /// any order.
-pub fn main_dir(cli: &Cli) -> Result<&Path, String> {
+pub(crate) fn main_dir(cli: &Cli) -> Result<&Path, String> {
     let mut dirs = cli.data_dir.iter().map(PathBuf::as_path);
     let first = cli.data_dir.first().ok_or("--data-dir names no directory")?;
     Ok(dirs.find(|dir| has_objects(dir)).unwrap_or(first))
@@ -90,7 +90,7 @@ fn open_dirs(paths: &[PathBuf], id: i32, cluster_id: Option<String>) -> Result<A
 
 /// Opens a broker's directories in a cluster that may have run without them. A copy gets a new log generation even
 /// after a clean shutdown, because the original may have acknowledged more records (safety rule 3).
-pub fn open_member_dirs(
+pub(crate) fn open_member_dirs(
     paths: &[PathBuf],
     id: i32,
     cluster_id: Option<String>,
@@ -107,7 +107,7 @@ pub fn open_member_dirs(
 
 /// Removes a broker's witness files, and starts new ones if it is about to replicate. After a crash, they keep a
 /// leader whose log has lost its end from truncating its followers (safety rule 3).
-pub fn reset_witnesses(dirs: &LogDirs, will_replicate: bool) {
+pub(crate) fn reset_witnesses(dirs: &LogDirs, will_replicate: bool) {
     for dir in dirs.opened() {
         match dir.remove_witness() {
             Ok(()) if will_replicate => dir.start_witness(false),

@@ -37,7 +37,7 @@ use crate::{
 const UNLOCK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// All brokers of this process.
-pub struct Fleet {
+pub(crate) struct Fleet {
     cli: Cli,
     standalone: Arc<Standalone>,
     /// Startup configuration shared by all brokers.
@@ -52,7 +52,12 @@ pub struct Fleet {
 
 impl Fleet {
     /// Takes ownership of the brokers in `running`, which this process has already started.
-    pub fn new(cli: Cli, standalone: Arc<Standalone>, values: Arc<Values>, running: Vec<Running>) -> Fleet {
+    pub(crate) fn new(
+        cli: Cli,
+        standalone: Arc<Standalone>,
+        values: Arc<Values>,
+        running: Vec<Running>,
+    ) -> Fleet {
         let ids: Vec<i32> = running.iter().map(|running| running.broker().node.id).collect();
         let cluster_label = cluster_label(&standalone, &running);
         let probed = Arc::new(Probes { brokers: Mutex::default(), cluster_label });
@@ -63,13 +68,13 @@ impl Fleet {
     }
 
     /// Returns the shared list of running brokers, for the HTTP server and mirror reports.
-    pub fn probed(&self) -> Arc<Probes> {
+    pub(crate) fn probed(&self) -> Arc<Probes> {
         self.probed.clone()
     }
 
     /// Returns a function that looks up the broker that executes cluster changes, which is the first running
     /// broker of this process.
-    pub fn serving(&self) -> Serving {
+    pub(crate) fn serving(&self) -> Serving {
         let running = self.probed.clone();
         Arc::new(move || running.brokers.lock().first().map(|broker| broker.node.clone()))
     }
@@ -79,7 +84,7 @@ impl Fleet {
     }
 
     /// Waits until a broker fails, and returns its ID and the reason.
-    pub async fn failed(&self) -> (i32, String) {
+    pub(crate) async fn failed(&self) -> (i32, String) {
         let failure = |running: &Running| {
             let broker = running.broker().clone();
             Box::pin(async move { (broker.node.id, broker.node.failed().await) })
@@ -91,7 +96,7 @@ impl Fleet {
     ///
     /// # Errors
     /// It is the last running broker.
-    pub async fn stop_failed(&mut self, id: i32, reason: String) -> Result<(), String> {
+    pub(crate) async fn stop_failed(&mut self, id: i32, reason: String) -> Result<(), String> {
         if self.running.len() < 2 {
             return Err(reason);
         }
@@ -108,7 +113,7 @@ impl Fleet {
 
     /// Executes a command to stop, start or list brokers. Returns one line per broker that says whether it is
     /// running.
-    pub async fn execute(&mut self, order: ControlCommand) -> Result<String, String> {
+    pub(crate) async fn execute(&mut self, order: ControlCommand) -> Result<String, String> {
         match order {
             ControlCommand::Stop(id) => self.stop(id).await,
             ControlCommand::Start(id) => self.start(id).await,
@@ -122,7 +127,7 @@ impl Fleet {
 
     /// Runs the in-process partition controller once. Before that, passes it the log end offsets that it has
     /// asked the brokers for. It compares them in recovery elections and unclean elections (safety rule 8).
-    pub fn decide(&self) {
+    pub(crate) fn decide(&self) {
         for running in self.standalone.wanted_usage().iter().filter_map(|id| self.running.get(id)) {
             self.standalone.apply_usage(reports::usage::measure(&running.broker().node));
         }
@@ -209,7 +214,7 @@ impl Fleet {
     }
 
     /// Stops all brokers cleanly.
-    pub async fn stop_all(self) {
+    pub(crate) async fn stop_all(self) {
         join_all(self.running.values().map(|one| forwarding::flush(&one.broker().node))).await;
         let archivers = self.running.values().map(|one| &*one.broker().archiver);
         join_all(archivers.map(milena_archive_io::write_final_restore_point)).await;
@@ -225,19 +230,19 @@ async fn stop_broker(running: Running) {
 
 /// The running brokers of this process, shared with the HTTP server (for probes and metrics) and the mirror
 /// tasks.
-pub struct Probes {
+pub(crate) struct Probes {
     brokers: Mutex<Vec<Arc<Broker>>>,
     cluster_label: String,
 }
 
 impl Probes {
     /// Returns the first running broker.
-    pub fn first(&self) -> Option<Arc<Broker>> {
+    pub(crate) fn first(&self) -> Option<Arc<Broker>> {
         self.brokers.lock().first().cloned()
     }
 
     /// Returns the running brokers.
-    pub fn running(&self) -> Vec<Arc<Broker>> {
+    pub(crate) fn running(&self) -> Vec<Arc<Broker>> {
         self.brokers.lock().clone()
     }
 }

@@ -11,7 +11,7 @@ use crate::cli::Cli;
 const LARGEST_NODE_ID: i32 = i32::MAX - 1000;
 
 /// The broker IDs and the cluster ID for a new data directory, from `node.id` and `cluster.id`.
-pub struct NewIds {
+pub(crate) struct NewIds {
     /// The values of `node.id`: either only the first broker's ID, or the IDs of all brokers.
     nodes: Vec<i32>,
     cluster: Option<String>,
@@ -22,7 +22,7 @@ impl NewIds {
     ///
     /// # Errors
     /// An ID is invalid.
-    pub fn take_from(cli: &mut Cli) -> Result<NewIds, String> {
+    pub(crate) fn take_from(cli: &mut Cli) -> Result<NewIds, String> {
         let node = |text: &str| {
             let id = text.trim().parse().ok().filter(|id| (0..=LARGEST_NODE_ID).contains(id));
             id.ok_or_else(|| {
@@ -44,7 +44,7 @@ impl NewIds {
     /// Returns the first broker's ID and the cluster ID to set. For a new data directory, they come from
     /// `node.id` and `cluster.id`. If the directory already stores a broker ID (`known`), that ID is kept and
     /// the returned cluster ID is `None`.
-    pub fn unless_known(&self, known: Option<i32>) -> (i32, Option<String>) {
+    pub(crate) fn unless_known(&self, known: Option<i32>) -> (i32, Option<String>) {
         let requested = self.nodes.first().copied();
         let Some(known) = known else { return (requested.unwrap_or(0), self.cluster.clone()) };
         if let Some(requested) = requested.filter(|requested| *requested != known) {
@@ -56,7 +56,7 @@ impl NewIds {
     }
 
     /// Returns how many broker IDs `node.id` lists, or `None` if it lists fewer than 2.
-    pub fn named_brokers(&self) -> Option<i32> {
+    pub(crate) fn named_brokers(&self) -> Option<i32> {
         i32::try_from(self.nodes.len()).ok().filter(|count| *count > 1)
     }
 
@@ -65,7 +65,7 @@ impl NewIds {
     ///
     /// # Errors
     /// The list has duplicates or the wrong length.
-    pub fn of_brokers(&self, known: &[i32], brokers: i32) -> Result<Vec<i32>, String> {
+    pub(crate) fn of_brokers(&self, known: &[i32], brokers: i32) -> Result<Vec<i32>, String> {
         let first = known.first().copied().unwrap_or_default();
         let Some(named) = self.named_brokers() else {
             let new = (first..i32::MAX).filter(|id| !known.contains(id));

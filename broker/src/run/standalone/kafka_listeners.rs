@@ -14,7 +14,7 @@ use crate::{authentication::Mechanism, cli::Cli};
 
 /// The parsed listener configuration.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct KafkaListeners {
+pub(crate) struct KafkaListeners {
     /// The listeners, if `listeners` is set.
     pub listeners: Vec<Listener>,
     /// Bind address by listener name.
@@ -53,7 +53,7 @@ impl KafkaListeners {
     ///
     /// # Errors
     /// A value is unsupported. The message lists the allowed values.
-    pub fn take_from(cli: &mut Cli) -> Result<KafkaListeners, String> {
+    pub(crate) fn take_from(cli: &mut Cli) -> Result<KafkaListeners, String> {
         let protocols = take(cli, "listener.security.protocol.map").unwrap_or_default();
         let (listeners, advertised) = (take(cli, "listeners"), take(cli, "advertised.listeners"));
         let of_all = PER_LISTENER_KEYS.map(|name| take(cli, name));

@@ -28,10 +28,10 @@ use crate::cli::Cli;
 const RELOAD_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Secret data by name and key.
-pub type Secrets = BTreeMap<String, BTreeMap<String, Vec<u8>>>;
+pub(crate) type Secrets = BTreeMap<String, BTreeMap<String, Vec<u8>>>;
 
 /// The listeners of all brokers of this process.
-pub struct Listeners {
+pub(crate) struct Listeners {
     /// Each listener with the first broker's port. The other brokers use the following ports.
     all: Vec<(Listener, u16)>,
     certificates: Certificates,
@@ -48,7 +48,7 @@ impl Listeners {
     ///
     /// # Errors
     /// The configuration is inconsistent.
-    pub fn of(
+    pub(crate) fn of(
         cli: &Cli,
         kafka: KafkaListeners,
         standalone: &Standalone,
@@ -105,12 +105,12 @@ impl Listeners {
     }
 
     /// Returns the listeners as configured.
-    pub fn listeners(&self) -> Vec<Listener> {
+    pub(crate) fn listeners(&self) -> Vec<Listener> {
         self.all.iter().map(|(listener, _)| listener.clone()).collect()
     }
 
     /// Returns the first broker's lowest port.
-    pub fn first_port(&self) -> u16 {
+    pub(crate) fn first_port(&self) -> u16 {
         self.all.first().map_or(0, |(_, port)| *port)
     }
 
@@ -119,7 +119,11 @@ impl Listeners {
     ///
     /// # Errors
     /// A port is in use.
-    pub async fn bind_remaining_ports(&self, number: u16, usual: IpAddr) -> Result<Vec<Socket>, BindError> {
+    pub(crate) async fn bind_remaining_ports(
+        &self,
+        number: u16,
+        usual: IpAddr,
+    ) -> Result<Vec<Socket>, BindError> {
         let mut sockets = Vec::new();
         for (listener, port) in self.all.iter().skip(1) {
             let address = self.kafka.addresses.get(&listener.name).copied().unwrap_or(usual);
@@ -134,7 +138,11 @@ impl Listeners {
     ///
     /// # Errors
     /// A certificate cannot be used.
-    pub fn start(mut self, standalone: &Arc<Standalone>, addresses: &mut Addresses) -> Result<(), String> {
+    pub(crate) fn start(
+        mut self,
+        standalone: &Arc<Standalone>,
+        addresses: &mut Addresses,
+    ) -> Result<(), String> {
         let mut served = self.documents()?;
         for (broker, document) in &served {
             standalone
@@ -278,7 +286,7 @@ impl Listeners {
 }
 
 /// Returns the Secrets among the manifests, by name.
-pub fn secrets(manifests: &[Manifest]) -> Secrets {
+pub(crate) fn secrets(manifests: &[Manifest]) -> Secrets {
     let named = manifests.iter().filter_map(|manifest| match manifest {
         Manifest::Secret(secret) => {
             let data = secret.data.iter().flatten().map(|(key, bytes)| (key.clone(), bytes.0.clone()));

@@ -11,12 +11,12 @@ use crate::cli::Cli;
 
 /// The state adopted from data directories that Apache Kafka wrote, and the IDs of the newly adopted topics.
 /// `None` if there is no such data.
-pub type Adopted = Option<(Adoption, BTreeSet<Uuid>)>;
+pub(crate) type Adopted = Option<(Adoption, BTreeSet<Uuid>)>;
 
 /// Adopts any data that Apache Kafka left in the directories, and applies the manifests. The KafkaCluster
 /// manifest is applied before the adoption, because it names the cluster. The other manifests are applied
 /// afterward, because they may refer to adopted topics.
-pub fn prepare_objects(
+pub(crate) fn prepare_objects(
     standalone: &Standalone,
     dirs: &LogDirs,
     manifests: Vec<Manifest>,
@@ -32,14 +32,14 @@ pub fn prepare_objects(
     Ok(Some((adoption, new)))
 }
 
-pub fn apply(standalone: &Standalone, manifests: &[Manifest]) -> Result<(), String> {
+pub(crate) fn apply(standalone: &Standalone, manifests: &[Manifest]) -> Result<(), String> {
     for change in standalone.apply(manifests)? {
         print_line(&change);
     }
     Ok(())
 }
 
-pub fn read_manifests(cli: &Cli) -> Result<(Vec<AppliedFile>, Vec<Manifest>), String> {
+pub(crate) fn read_manifests(cli: &Cli) -> Result<(Vec<AppliedFile>, Vec<Manifest>), String> {
     let (mut files, mut all) = (Vec::new(), Vec::new());
     for path in &cli.apply {
         let (file, manifests) = AppliedFile::read(path)?;

@@ -34,7 +34,11 @@ const DELETION_DELAY: Duration = Duration::from_secs(2);
 const MAX_REPORT_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Starts the mirror tasks. Dropping the returned set stops them.
-pub fn start(standalone: &Arc<Standalone>, brokers: Arc<Probes>, files: Vec<AppliedFile>) -> JoinSet<()> {
+pub(crate) fn start(
+    standalone: &Arc<Standalone>,
+    brokers: Arc<Probes>,
+    files: Vec<AppliedFile>,
+) -> JoinSet<()> {
     let mut tasks = JoinSet::new();
     tasks.spawn(drive_mirrors(standalone.clone(), brokers));
     if !files.is_empty() {
@@ -64,7 +68,7 @@ async fn drive_mirrors(standalone: Arc<Standalone>, brokers: Arc<Probes>) {
 type Stamp = Option<(SystemTime, u64)>;
 
 /// A manifest file that was passed to `--apply`.
-pub struct AppliedFile {
+pub(crate) struct AppliedFile {
     path: PathBuf,
     /// The file's modification time and length when it was last read.
     read: Stamp,
@@ -79,7 +83,7 @@ impl AppliedFile {
     ///
     /// # Errors
     /// The first error in the file.
-    pub fn read(path: &Path) -> Result<(AppliedFile, Vec<Manifest>), String> {
+    pub(crate) fn read(path: &Path) -> Result<(AppliedFile, Vec<Manifest>), String> {
         let stamp = stamp(path);
         let all = manifest::read(path).map_err(|error| error.to_string())?;
         let followed = all.iter().filter(|one| matches!(one, Manifest::Mirror(_) | Manifest::Secret(_)));

@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// Binds the Kafka listeners of each broker in `ids`. `lowest` is already bound to `--listen`.
-pub async fn bind_brokers(
+pub(crate) async fn bind_brokers(
     cli: &mut Cli,
     standalone: &Arc<Standalone>,
     ids: &[i32],
@@ -54,7 +54,7 @@ pub async fn bind_brokers(
 }
 
 /// The ports that the brokers of a process share.
-pub struct SharedPorts {
+pub(crate) struct SharedPorts {
     pub http: Option<Listener>,
     pub zookeeper: Option<Listener>,
     pub schemas: Option<Listener>,
@@ -63,7 +63,7 @@ pub struct SharedPorts {
 
 impl SharedPorts {
     /// Binds the enabled ports, and adds them to `addresses`.
-    pub async fn bind(
+    pub(crate) async fn bind(
         cli: &mut Cli,
         standalone: &Standalone,
         first_id: i32,
@@ -92,7 +92,7 @@ async fn listen_console(cli: &Cli) -> Result<Option<Listener>, BindError> {
 }
 
 /// Returns the address of the broker at position `index`.
-pub fn address(cli: &Cli, index: i32) -> Result<SocketAddr, String> {
+pub(crate) fn address(cli: &Cli, index: i32) -> Result<SocketAddr, String> {
     let port = u16::try_from(index).ok().and_then(|index| cli.listen.port().checked_add(index));
     let port = port.ok_or_else(|| {
         format!(

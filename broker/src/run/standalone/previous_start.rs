@@ -16,7 +16,7 @@ const TIERING: &str = "log.remote.storage.enable";
 const MAX_NAMED_TOPICS: usize = 5;
 
 /// What a data directory says about earlier starts.
-pub struct PreviousStart {
+pub(crate) struct PreviousStart {
     /// All brokers that have run, in the order of their ports.
     pub ids: Vec<i32>,
     /// The brokers that have replicas.
@@ -29,7 +29,7 @@ pub struct PreviousStart {
 }
 
 impl PreviousStart {
-    pub fn read(cli: &Cli, data: &ClusterData) -> PreviousStart {
+    pub(crate) fn read(cli: &Cli, data: &ClusterData) -> PreviousStart {
         let config = data.standalone.remembered_config();
         let order: Vec<i32> = list(&config, NODE_ID).iter().filter_map(|id| id.parse().ok()).collect();
         let mut ids = data.standalone.known_brokers();
@@ -44,7 +44,7 @@ impl PreviousStart {
 
     /// Returns the number of brokers to run by default. `stored` is `spec.brokers`, which is too low if a release
     /// up to 0.2.1 was started without `--brokers`.
-    pub fn brokers(&self, stored: i32) -> i32 {
+    pub(crate) fn brokers(&self, stored: i32) -> i32 {
         // The other brokers' directories were moved away, as is necessary to run Apache Kafka on the data.
         if self.ids.len() > 1 && self.with_dirs.is_empty() {
             return 1;
@@ -54,7 +54,7 @@ impl PreviousStart {
     }
 
     /// Refuses to leave out a broker that has replicas, unless its directory is gone.
-    pub fn check_brokers(&self, ids: &[i32]) -> Result<(), String> {
+    pub(crate) fn check_brokers(&self, ids: &[i32]) -> Result<(), String> {
         let missing: Vec<i32> = self.in_use.iter().copied().filter(|id| !ids.contains(id)).collect();
         let cause = format!(
             "the data directory has replicas on broker(s) {}, but only broker(s) {} would run, so partitions would be \
@@ -88,7 +88,7 @@ impl PreviousStart {
     }
 
     /// Returns the racks that the brokers `ids` had, in the format of [`Cli::racks`].
-    pub fn racks(&self, ids: &[i32]) -> Vec<String> {
+    pub(crate) fn racks(&self, ids: &[i32]) -> Vec<String> {
         let racks = list(&self.config, RACK);
         if racks.len() < 2 {
             return racks;
@@ -101,7 +101,7 @@ impl PreviousStart {
     }
 
     /// Adds the omitted retention configs that keep more data than the KafkaCluster's config does.
-    pub fn with_retention(&self, given: &Config, cluster: &Config) -> Config {
+    pub(crate) fn with_retention(&self, given: &Config, cluster: &Config) -> Config {
         let mut config = given.clone();
         if self.image.topics.is_empty() && self.image.away.is_empty() {
             return config;
@@ -143,7 +143,7 @@ impl PreviousStart {
 }
 
 /// Returns the `--config` values that the next start may need.
-pub fn config_to_remember(given: &Config, ids: &[i32], racks: &[String]) -> Config {
+pub(crate) fn config_to_remember(given: &Config, ids: &[i32], racks: &[String]) -> Config {
     let mut config = retention::select(given);
     config.extend(given.get(TIERING).map(|value| (TIERING.to_owned(), value.clone())));
     if ids.len() > 1 {

@@ -7,7 +7,7 @@ use super::{ServeError, schemas::kafka_listeners};
 use crate::{cli::Cli, run::listen_rest};
 
 /// Binds the listener if a flag or `spec.restApi` enables it. Flags take precedence.
-pub async fn listen(
+pub(crate) async fn listen(
     cli: &mut Cli,
     standalone: &Standalone,
     first_broker: i32,

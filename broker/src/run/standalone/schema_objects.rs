@@ -15,7 +15,7 @@ const REGISTRY_TIMEOUT: Duration = Duration::from_secs(120);
 const RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// Returns the KafkaSchemas among the manifests.
-pub fn among(manifests: &[Manifest]) -> Vec<KafkaSchema> {
+pub(crate) fn among(manifests: &[Manifest]) -> Vec<KafkaSchema> {
     let schema = |manifest: &Manifest| match manifest {
         Manifest::Schema(schema) => Some(KafkaSchema::clone(schema)),
         _ => None,
@@ -27,7 +27,7 @@ pub fn among(manifests: &[Manifest]) -> Vec<KafkaSchema> {
 ///
 /// # Errors
 /// The registry rejected a schema. Schemas that were registered before it are kept.
-pub async fn register(objects: Vec<KafkaSchema>, brokers: &Probes) -> Result<(), String> {
+pub(crate) async fn register(objects: Vec<KafkaSchema>, brokers: &Probes) -> Result<(), String> {
     let Some(broker) = brokers.running().into_iter().next() else { return Ok(()) };
     for object in sort_by_references(objects.iter().collect()) {
         let name = object.metadata.name.as_deref().unwrap_or_default();

@@ -13,7 +13,7 @@ use crate::{cli::Cli, run::listen_schemas};
 /// Binds the schema registry's address and stores it in `cli`. The address comes from the command line, else
 /// from the KafkaCluster, else it is the default port on localhost. A busy default port is not an error,
 /// because a machine may run several brokers.
-pub async fn listen(
+pub(crate) async fn listen(
     cli: &mut Cli,
     standalone: &Standalone,
     first: i32,
@@ -40,7 +40,7 @@ pub async fn listen(
 }
 
 /// Returns the registry's URL, or `None` if it is not listening.
-pub fn url(cli: &Cli, standalone: &Standalone, first: i32) -> Option<String> {
+pub(crate) fn url(cli: &Cli, standalone: &Standalone, first: i32) -> Option<String> {
     let address = display_address(cli.schemas_listen?);
     let is_taken =
         |listener: &ServedListener| cli.schemas_listener.as_ref().is_none_or(|only| *only == listener.name);
@@ -49,7 +49,7 @@ pub fn url(cli: &Cli, standalone: &Standalone, first: i32) -> Option<String> {
     Some(format!("{scheme}://{address}"))
 }
 
-pub fn kafka_listeners(standalone: &Standalone, broker: i32) -> Vec<ServedListener> {
+pub(crate) fn kafka_listeners(standalone: &Standalone, broker: i32) -> Vec<ServedListener> {
     let served = standalone.listeners(broker).borrow().served.clone();
     served.map_or_else(|| vec![ListenerState::plain(0)], |served| served.listeners.clone())
 }

@@ -23,7 +23,7 @@ const KAFKA_AUTHORIZERS: [&str; 3] = ["StandardAuthorizer", "AclAuthorizer", "Si
 ///
 /// # Errors
 /// A file cannot be read or written.
-pub async fn set_passwords(standalone: &Standalone, dir: &Path, cli: &Cli) -> Result<(), String> {
+pub(crate) async fn set_passwords(standalone: &Standalone, dir: &Path, cli: &Cli) -> Result<(), String> {
     let failed = |file: &str, error: io::Error| format!("{}: {error}", dir.join(file).display());
     let read = |file: &str| match fs::read_to_string(dir.join(file)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(String::new()),
@@ -89,7 +89,7 @@ fn initial_credentials<'a>(users: &'a [(String, String)], known: &str) -> BTreeM
 }
 
 /// The authorization that `authorizer.class.name` and `super.users` configure.
-pub enum Authorizer {
+pub(crate) enum Authorizer {
     /// Not set: authorization is unchanged.
     Unset,
     /// `authorizer.class.name` is empty, which disables authorization.
@@ -103,7 +103,7 @@ impl Authorizer {
     ///
     /// # Errors
     /// The class is not one of Kafka's built-in authorizers.
-    pub fn take_from(cli: &mut Cli) -> Result<Authorizer, String> {
+    pub(crate) fn take_from(cli: &mut Cli) -> Result<Authorizer, String> {
         let Some(class) = cli.take_setting("authorizer.class.name") else { return Ok(Authorizer::Unset) };
         let principals = cli.take_setting("super.users").unwrap_or_default();
         if class.is_empty() {
@@ -129,7 +129,7 @@ impl Authorizer {
     ///
     /// # Errors
     /// An authorizer is configured but the user's KafkaCluster has no authorization, or the write failed.
-    pub fn apply(self, standalone: &Standalone, has_cluster: bool) -> Result<(), String> {
+    pub(crate) fn apply(self, standalone: &Standalone, has_cluster: bool) -> Result<(), String> {
         let wanted = match self {
             Authorizer::Unset => return Ok(()),
             Authorizer::Off => None,

@@ -11,7 +11,7 @@ use uuid::Uuid;
 use super::{Client, batch, name, text};
 
 /// Existing topics. The client has no ACL for `secret`, and can describe topics with the prefix `seen`.
-pub struct Topics {
+pub(crate) struct Topics {
     pub secret: String,
     pub secret_id: Uuid,
     pub seen: String,
@@ -19,7 +19,7 @@ pub struct Topics {
 }
 
 /// A request and the error codes in Kafka's response.
-pub struct Case {
+pub(crate) struct Case {
     pub api: &'static str,
     pub requires: &'static str,
     pub kafka: &'static [i16],
@@ -28,7 +28,7 @@ pub struct Case {
 
 macro_rules! cases {
     ($($api:ident $asks:literal => $kafka:expr, |$client:ident, $topics:pat_param| $ask:expr;)*) => {
-        pub const CASES: &[Case] = &[$(Case {
+        pub(crate) const CASES: &[Case] = &[$(Case {
             api: stringify!($api),
             requires: concat!(stringify!($api), " ", $asks),
             kafka: &$kafka,
@@ -59,7 +59,11 @@ fn producer(id: &str) -> TransactionalId {
 }
 
 /// Builds a Streams group heartbeat with one subtopology and no owned tasks.
-pub fn streams_member(group: &str, source: &str, changelogs: &[&str]) -> newer::StreamsGroupHeartbeatRequest {
+pub(crate) fn streams_member(
+    group: &str,
+    source: &str,
+    changelogs: &[&str],
+) -> newer::StreamsGroupHeartbeatRequest {
     use newer::streams_group_heartbeat_request::*;
     let changelogs = changelogs.iter().map(|name| TopicInfo { name: text(name), ..Default::default() });
     let part = Subtopology {

@@ -14,19 +14,19 @@ use kafka_protocol::{
 };
 use milena_records::{BatchBuilder, Batches};
 
-pub const TRANSACTION: i8 = 1;
+pub(crate) const TRANSACTION: i8 = 1;
 const GROUP: i8 = 0;
 
 /// The brokers of one process, on consecutive ports.
-pub struct Cluster<'a>(pub &'a Process);
+pub(crate) struct Cluster<'a>(pub &'a Process);
 
 impl Cluster<'_> {
-    pub fn connect(&self, broker: i32) -> Option<Client> {
+    pub(crate) fn connect(&self, broker: i32) -> Option<Client> {
         Client::connect(self.0.port + u16::try_from(broker).ok()?).ok()
     }
 
     /// Connects to the coordinator of a group or transactional ID.
-    pub fn coordinator(&self, kind: i8, key: &str) -> Client {
+    pub(crate) fn coordinator(&self, kind: i8, key: &str) -> Client {
         wait_for("there is a coordinator", || {
             let request = FindCoordinatorRequest::default()
                 .with_key_type(kind)
@@ -42,7 +42,7 @@ impl Cluster<'_> {
         })
     }
 
-    pub fn leader(&self, topic: &str, partition: i32) -> Client {
+    pub(crate) fn leader(&self, topic: &str, partition: i32) -> Client {
         wait_for("there is a leader", || {
             let requested = metadata_request::MetadataRequestTopic::default().with_name(Some(name(topic)));
             let request = MetadataRequest::default().with_topics(Some(vec![requested]));
@@ -59,7 +59,7 @@ impl Cluster<'_> {
 }
 
 /// Returns whether an error code is retriable.
-pub fn is_passing(code: i16) -> bool {
+pub(crate) fn is_passing(code: i16) -> bool {
     use ResponseError::*;
     [
         CoordinatorLoadInProgress,
@@ -76,7 +76,7 @@ pub fn is_passing(code: i16) -> bool {
 }
 
 /// Sends a request, retrying on retriable errors.
-pub fn call_with_retries<R, T>(
+pub(crate) fn call_with_retries<R, T>(
     what: &str,
     version: i16,
     request: &R,
@@ -99,7 +99,7 @@ where
 }
 
 /// A transactional producer.
-pub struct Producer<'a> {
+pub(crate) struct Producer<'a> {
     pub cluster: Cluster<'a>,
     /// Whether to use the transaction protocol of KIP-890. In it, each transaction bumps the producer epoch,
     /// and the first write to a partition adds that partition to the transaction.
@@ -111,16 +111,20 @@ pub struct Producer<'a> {
 }
 
 impl<'a> Producer<'a> {
-    pub fn begin(process: &'a Process, id: &'static str) -> Producer<'a> {
+    pub(crate) fn begin(process: &'a Process, id: &'static str) -> Producer<'a> {
         Producer::begin_with(process, id, 60_000).unwrap()
     }
 
-    pub fn begin_with(process: &'a Process, id: &'static str, timeout_ms: i32) -> Result<Producer<'a>, i16> {
+    pub(crate) fn begin_with(
+        process: &'a Process,
+        id: &'static str,
+        timeout_ms: i32,
+    ) -> Result<Producer<'a>, i16> {
         Producer::init(process, id, timeout_ms, (-1, -1))
     }
 
     /// Bumps the epoch to recover from an error (KIP-360).
-    pub fn go_on(&self) -> Result<Producer<'a>, i16> {
+    pub(crate) fn go_on(&self) -> Result<Producer<'a>, i16> {
         Producer::init(self.cluster.0, self.id, 60_000, (self.producer_id, self.epoch))
     }
 
@@ -150,15 +154,15 @@ impl<'a> Producer<'a> {
     }
 
     /// Switches the producer to version 2 of the transaction protocol.
-    pub fn newer(self) -> Producer<'a> {
+    pub(crate) fn newer(self) -> Producer<'a> {
         Producer { is_newer: true, ..self }
     }
 
-    pub fn coordinator(&self) -> Client {
+    pub(crate) fn coordinator(&self) -> Client {
         self.cluster.coordinator(TRANSACTION, self.id)
     }
 
-    pub fn add(&self, topic: &str, partition: i32) -> Result<(), i16> {
+    pub(crate) fn add(&self, topic: &str, partition: i32) -> Result<(), i16> {
         let added =
             AddPartitionsToTxnTopic::default().with_name(name(topic)).with_partitions(vec![partition]);
         let request = AddPartitionsToTxnRequest::default()
@@ -172,7 +176,7 @@ impl<'a> Producer<'a> {
         call_with_retries("the partition is added", 3, &request, || self.coordinator(), code, drop)
     }
 
-    pub fn write(&mut self, topic: &str, partition: i32, value: &str) -> Result<(), i16> {
+    pub(crate) fn write(&mut self, topic: &str, partition: i32, value: &str) -> Result<(), i16> {
         if !self.is_newer {
             self.add(topic, partition)?;
         }
@@ -182,7 +186,7 @@ impl<'a> Producer<'a> {
         Ok(())
     }
 
-    pub fn produce(&self, topic: &str, partition: i32, value: &str, version: i16) -> Result<(), i16> {
+    pub(crate) fn produce(&self, topic: &str, partition: i32, value: &str, version: i16) -> Result<(), i16> {
         let sequence = self.sequences[usize::try_from(partition).unwrap()];
         let mut batch = BatchBuilder::new(0).producer(self.producer_id, self.epoch, sequence).transactional();
         batch.append(1_000, None, Some(value.as_bytes()), &[]).unwrap();
@@ -210,7 +214,7 @@ impl<'a> Producer<'a> {
         )
     }
 
-    pub fn commit_offset(&self, group: &str, topic: &str, offset: i64) -> Result<(), i16> {
+    pub(crate) fn commit_offset(&self, group: &str, topic: &str, offset: i64) -> Result<(), i16> {
         let request = AddOffsetsToTxnRequest::default()
             .with_transactional_id(transactional(self.id))
             .with_producer_id(ProducerId(self.producer_id))
@@ -242,7 +246,7 @@ impl<'a> Producer<'a> {
         call_with_retries("the offset is committed", version, &request, connect, code, drop)
     }
 
-    pub fn end(&mut self, is_commit: bool) -> Result<(), i16> {
+    pub(crate) fn end(&mut self, is_commit: bool) -> Result<(), i16> {
         let request = EndTxnRequest::default()
             .with_transactional_id(transactional(self.id))
             .with_producer_id(ProducerId(self.producer_id))
@@ -267,21 +271,21 @@ impl<'a> Producer<'a> {
     }
 }
 
-pub fn transactional(id: &str) -> TransactionalId {
+pub(crate) fn transactional(id: &str) -> TransactionalId {
     TransactionalId(StrBytes::from_string(id.to_owned()))
 }
 
-pub fn group_id(id: &str) -> GroupId {
+pub(crate) fn group_id(id: &str) -> GroupId {
     GroupId(StrBytes::from_string(id.to_owned()))
 }
 
 /// Returns the values that a `read_committed` consumer sees. Aborted records are filtered on the client.
-pub fn committed(cluster: &Cluster<'_>, topic: &str, partition: i32) -> Vec<String> {
+pub(crate) fn committed(cluster: &Cluster<'_>, topic: &str, partition: i32) -> Vec<String> {
     read(topic, partition, &|| cluster.leader(topic, partition))
 }
 
 /// Like [`committed`], but reads from the replica that `connect` reaches.
-pub fn read(topic: &str, partition: i32, connect: &dyn Fn() -> Client) -> Vec<String> {
+pub(crate) fn read(topic: &str, partition: i32, connect: &dyn Fn() -> Client) -> Vec<String> {
     let (mut values, mut offset) = (Vec::new(), 0);
     loop {
         let found = fetch(topic, partition, offset, connect);
@@ -311,7 +315,7 @@ pub fn read(topic: &str, partition: i32, connect: &dyn Fn() -> Client) -> Vec<St
     }
 }
 
-pub fn fetch(
+pub(crate) fn fetch(
     topic: &str,
     partition: i32,
     offset: i64,
@@ -333,19 +337,19 @@ pub fn fetch(
     call_with_retries("it can be read", 11, &request, connect, code, found).unwrap()
 }
 
-pub fn text(value: &[u8]) -> String {
+pub(crate) fn text(value: &[u8]) -> String {
     String::from_utf8(value.to_vec()).unwrap()
 }
 
 /// Waits until consumers see exactly `expected`. Markers are written after the producer gets its response.
-pub fn until_committed(cluster: &Cluster<'_>, topic: &str, partition: i32, expected: &[&str]) {
+pub(crate) fn until_committed(cluster: &Cluster<'_>, topic: &str, partition: i32, expected: &[&str]) {
     wait_for("the committed records are consumed", || {
         let found = committed(cluster, topic, partition);
         if found == expected { Ok(()) } else { Err(found) }
     });
 }
 
-pub fn committed_offset(cluster: &Cluster<'_>, group: &str, topic: &str) -> i64 {
+pub(crate) fn committed_offset(cluster: &Cluster<'_>, group: &str, topic: &str) -> i64 {
     let topic = OffsetFetchRequestTopic::default().with_name(name(topic)).with_partition_indexes(vec![0]);
     let request = OffsetFetchRequest::default()
         .with_group_id(group_id(group))

@@ -27,21 +27,21 @@ use crate::zones;
 
 const TRANSPORT: &str = "milena.replication.transport";
 
-pub struct Zones {
+pub(crate) struct Zones {
     pub process: Process,
     folder: TempDir,
     brokers: u16,
 }
 
 impl Zones {
-    pub fn start(topic_config: &[(&'static str, &'static str)]) -> Zones {
+    pub(crate) fn start(topic_config: &[(&'static str, &'static str)]) -> Zones {
         let zones = Zones::start_with(3, "", "");
         zones.create("orders", &[[0, 1, 2]], topic_config);
         zones
     }
 
     /// Starts brokers without a topic. `fields` are added to the KafkaCluster, and `objects` are applied with it.
-    pub fn start_with(brokers: u16, fields: &str, objects: &str) -> Zones {
+    pub(crate) fn start_with(brokers: u16, fields: &str, objects: &str) -> Zones {
         let folder = tempfile::tempdir().unwrap();
         let racks: Vec<_> = ["a", "b", "c"].into_iter().cycle().take(brokers.into()).collect();
         let args = format!(
@@ -60,7 +60,7 @@ impl Zones {
         Zones { process, folder, brokers }
     }
 
-    pub fn create(&self, topic: &str, replicas: &[[i32; 3]], config: &[(&'static str, &'static str)]) {
+    pub(crate) fn create(&self, topic: &str, replicas: &[[i32; 3]], config: &[(&'static str, &'static str)]) {
         let assignment = |(index, ids): (i32, &[i32; 3])| {
             CreatableReplicaAssignment::default()
                 .with_partition_index(index)
@@ -90,11 +90,11 @@ impl Zones {
     }
 
     /// Connects to a broker from its own zone.
-    pub fn local(&self, broker: u16) -> Client {
+    pub(crate) fn local(&self, broker: u16) -> Client {
         zones::connect(&self.process, broker, u8::try_from(broker % 3).unwrap() + 1)
     }
 
-    pub fn set_transport(&self, value: &'static str) {
+    pub(crate) fn set_transport(&self, value: &'static str) {
         let config = AlterableConfig::default().with_name(TRANSPORT.into()).with_value(Some(value.into()));
         let resource =
             AlterConfigsResource::default().with_resource_type(2).with_resource_name("orders".into());
@@ -103,12 +103,12 @@ impl Zones {
         assert_eq!(self.local(0).ask(1, &request).responses[0].error_code, 0);
     }
 
-    pub fn move_bucket(&self, from: &str, to: &str) {
+    pub(crate) fn move_bucket(&self, from: &str, to: &str) {
         fs::rename(self.folder.path().join(from), self.folder.path().join(to)).unwrap();
     }
 
     /// Returns the bytes of `orders` that brokers sent across zones directly, and through the bucket.
-    pub fn traffic(&self) -> (i64, i64) {
+    pub(crate) fn traffic(&self) -> (i64, i64) {
         let of_broker = |broker: u16| {
             let resource = DescribeConfigsResource::default()
                 .with_resource_type(4)
@@ -124,7 +124,7 @@ impl Zones {
     }
 
     /// Checks that the three replicas are identical and have the numbers up to `end`, in order.
-    pub fn assert_replicas_have(&self, end: i32) {
+    pub(crate) fn assert_replicas_have(&self, end: i32) {
         let [leader, followers @ ..] = [0, 1, 2].map(|broker| {
             wait_for("the replica has every record", || {
                 let data = fetch(&mut self.local(broker), 0);
@@ -145,24 +145,24 @@ impl Zones {
 }
 
 /// Adds a record whose value starts with `number`, and returns the batch.
-pub fn numbered(mut builder: BatchBuilder, number: i32) -> Bytes {
+pub(crate) fn numbered(mut builder: BatchBuilder, number: i32) -> Bytes {
     builder.append(1_000, Some(b"key"), Some(&number.to_be_bytes().repeat(100)), &[]).unwrap();
     builder.build().unwrap()
 }
 
-pub fn request(topic: &str, partition: i32, batch: Bytes) -> ProduceRequest {
+pub(crate) fn request(topic: &str, partition: i32, batch: Bytes) -> ProduceRequest {
     let data = PartitionProduceData::default().with_index(partition).with_records(Some(batch));
     let topic = TopicProduceData::default().with_name(name(topic)).with_partition_data(vec![data]);
     ProduceRequest::default().with_acks(-1).with_timeout_ms(TEST_TIMEOUT_MS).with_topic_data(vec![topic])
 }
 
-pub fn produce(client: &mut Client, batch: Bytes) -> PartitionProduceResponse {
+pub(crate) fn produce(client: &mut Client, batch: Bytes) -> PartitionProduceResponse {
     client.ask(9, &request("orders", 0, batch)).responses.remove(0).partition_responses.remove(0)
 }
 
 /// Sends one request per number without reading the responses. The producer is not idempotent, so only the
 /// broker keeps the order.
-pub fn send(client: &mut Client, numbers: Range<i32>, acks: i16) {
+pub(crate) fn send(client: &mut Client, numbers: Range<i32>, acks: i16) {
     let encode = |number| {
         frame(9, number, &request("orders", 0, numbered(BatchBuilder::new(0), number)).with_acks(acks))
     };
@@ -170,7 +170,7 @@ pub fn send(client: &mut Client, numbers: Range<i32>, acks: i16) {
 }
 
 /// Checks that the next responses acknowledge these offsets.
-pub fn expect(client: &mut Client, offsets: Range<i32>) {
+pub(crate) fn expect(client: &mut Client, offsets: Range<i32>) {
     for offset in offsets {
         let response = ProduceResponse::decode(&mut client.receive().unwrap().slice(5..), 9).unwrap();
         let result = &response.responses[0].partition_responses[0];
@@ -179,14 +179,14 @@ pub fn expect(client: &mut Client, offsets: Range<i32>) {
 }
 
 /// Fetches with a version that only leaders normally serve.
-pub fn fetch(client: &mut Client, offset: i64) -> PartitionData {
+pub(crate) fn fetch(client: &mut Client, offset: i64) -> PartitionData {
     let partition = FetchPartition::default().with_fetch_offset(offset).with_partition_max_bytes(8 << 20);
     let topic = FetchTopic::default().with_topic(name("orders")).with_partitions(vec![partition]);
     client.ask(10, &FetchRequest::default().with_topics(vec![topic])).responses.remove(0).partitions.remove(0)
 }
 
 /// Returns the leader and the leader epoch that Metadata reports.
-pub fn leader(mut client: Client, topic: &str) -> (i32, i32) {
+pub(crate) fn leader(mut client: Client, topic: &str) -> (i32, i32) {
     let topics = client.ask(12, &MetadataRequest::default().with_topics(None)).topics;
     let partition = &topics.iter().find(|one| one.name == Some(name(topic))).unwrap().partitions[0];
     (partition.leader_id.0, partition.leader_epoch)

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, iter::Peekable, str::Chars};
 use super::{Issuer, Properties, Sasl};
 use crate::{Error, Result};
 
-pub fn sasl(properties: &Properties) -> Result<Sasl> {
+pub(crate) fn sasl(properties: &Properties) -> Result<Sasl> {
     let options = properties.get("sasl.jaas.config").map(options).transpose()?.unwrap_or_default();
     // Default to PLAIN. Kafka defaults to GSSAPI, which this client does not support.
     let mechanism = properties.get("sasl.mechanism").unwrap_or("PLAIN").to_ascii_uppercase();

@@ -6,7 +6,7 @@ use super::{Issuer, Properties, Sasl, Tls, endpoint, jaas};
 use crate::{Endpoint, Error, Result};
 
 /// The property with the registry's URLs.
-pub const REGISTRY_URL: &str = "schema.registry.url";
+pub(crate) const REGISTRY_URL: &str = "schema.registry.url";
 /// The prefix of registry properties in tools that also have broker properties.
 const REGISTRY_PREFIX: &str = "schema.registry.";
 /// Properties that Confluent Cloud requires with a token, and the HTTP headers that carry them.
@@ -17,7 +17,7 @@ const TOKEN_HEADERS: [(&str, &str); 2] = [
 
 /// One URL of a schema registry.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RegistryUrl {
+pub(crate) struct RegistryUrl {
     pub endpoint: Endpoint,
     /// The path prefix of every request: empty, or such as `/apis/ccompat/v7`.
     pub path: String,
@@ -25,7 +25,7 @@ pub struct RegistryUrl {
 }
 
 /// The parsed schema registry properties.
-pub struct RegistryConfig {
+pub(crate) struct RegistryConfig {
     /// The registry's URLs. Empty if `schema.registry.url` is not set.
     pub urls: Vec<RegistryUrl>,
     pub login: Option<Sasl>,
@@ -39,7 +39,7 @@ impl std::fmt::Display for RegistryUrl {
 }
 
 impl RegistryConfig {
-    pub fn from_properties(properties: &Properties) -> Result<RegistryConfig> {
+    pub(crate) fn from_properties(properties: &Properties) -> Result<RegistryConfig> {
         let (mut urls, mut user_in_url) = (Vec::new(), None);
         let listed = properties.get(REGISTRY_URL).unwrap_or_default().split(',').map(str::trim);
         for text in listed.filter(|text| !text.is_empty()) {
@@ -54,7 +54,7 @@ impl RegistryConfig {
 
     /// Returns the TLS config for an external registry: from `schema.registry.ssl.*` if present, otherwise
     /// the same as for brokers.
-    pub fn tls(properties: &Properties) -> Result<Tls> {
+    pub(crate) fn tls(properties: &Properties) -> Result<Tls> {
         let own = properties.with_prefix(REGISTRY_PREFIX);
         if own.with_prefix("ssl.") == Properties::default() {
             return Tls::from_properties(properties);

@@ -6,7 +6,7 @@ use bytes::{Buf as _, Bytes, TryGetError};
 use super::AssignedPartitions;
 
 /// Returns the assigned partitions by topic, or `None` if the bytes are not a consumer protocol assignment.
-pub fn decode(mut bytes: Bytes) -> Option<Vec<AssignedPartitions>> {
+pub(crate) fn decode(mut bytes: Bytes) -> Option<Vec<AssignedPartitions>> {
     if bytes.is_empty() {
         return Some(Vec::new());
     }
@@ -14,7 +14,7 @@ pub fn decode(mut bytes: Bytes) -> Option<Vec<AssignedPartitions>> {
     read_partitions(&mut bytes).ok()
 }
 
-pub fn read_string(bytes: &mut Bytes) -> Result<String, TryGetError> {
+pub(crate) fn read_string(bytes: &mut Bytes) -> Result<String, TryGetError> {
     let length = usize::try_from(bytes.try_get_i16()?).unwrap_or_default();
     if length > bytes.len() {
         return Err(TryGetError { requested: length, available: bytes.len() });
@@ -22,7 +22,7 @@ pub fn read_string(bytes: &mut Bytes) -> Result<String, TryGetError> {
     Ok(String::from_utf8_lossy(&bytes.split_to(length)).into_owned())
 }
 
-pub fn read_partitions(bytes: &mut Bytes) -> Result<Vec<AssignedPartitions>, TryGetError> {
+pub(crate) fn read_partitions(bytes: &mut Bytes) -> Result<Vec<AssignedPartitions>, TryGetError> {
     let mut owned = Vec::new();
     for _ in 0..bytes.try_get_i32()? {
         let topic = read_string(bytes)?;

@@ -15,21 +15,21 @@ use super::{AssignedPartitions, assignment};
 use crate::{Error, Result};
 
 /// The strategy whose members keep their partitions during a rebalance (KIP-429).
-pub const COOPERATIVE_STRATEGY: &str = "cooperative-sticky";
+pub(crate) const COOPERATIVE_STRATEGY: &str = "cooperative-sticky";
 /// The strategies that a member offers. A coordinator rejects an application that shares none with the current
 /// members, so the list has all standard ones. Only the leader runs a strategy, and [`assign`] is valid for each.
-pub const OFFERED_STRATEGIES: [&str; 4] = ["range", "roundrobin", "sticky", COOPERATIVE_STRATEGY];
+pub(crate) const OFFERED_STRATEGIES: [&str; 4] = ["range", "roundrobin", "sticky", COOPERATIVE_STRATEGY];
 
 /// A member's topics, and the partitions that it still consumes.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct Subscription {
+pub(crate) struct Subscription {
     pub topics: BTreeSet<String>,
     pub owned: Vec<AssignedPartitions>,
 }
 
 impl Subscription {
     /// Decodes any client's subscription, without allocating for the lengths that it claims.
-    pub fn decode(mut bytes: Bytes, is_cooperative: bool) -> Option<Subscription> {
+    pub(crate) fn decode(mut bytes: Bytes, is_cooperative: bool) -> Option<Subscription> {
         let version = bytes.try_get_i16().ok()?;
         let mut subscription = Subscription::default();
         for _ in 0..bytes.try_get_i32().ok()? {
@@ -50,7 +50,7 @@ impl Subscription {
 
 /// Returns the partitions of each member. Topics with the same subscribers are divided alike, which joins need.
 /// A partition that another member still owns stays unassigned until that member has released it and rejoined.
-pub fn assign(
+pub(crate) fn assign(
     members: &[Subscription],
     partition_counts: &BTreeMap<String, usize>,
 ) -> Vec<Vec<AssignedPartitions>> {
@@ -70,12 +70,12 @@ pub fn assign(
     members.iter().enumerate().map(|(index, member)| assign_member(index, member)).collect()
 }
 
-pub fn encode_subscription(topics: &[String]) -> Result<Bytes> {
+pub(crate) fn encode_subscription(topics: &[String]) -> Result<Bytes> {
     let topics = topics.iter().map(|topic| topic.clone().into()).collect();
     encode(&ConsumerProtocolSubscription::default().with_topics(topics))
 }
 
-pub fn encode_assignment(assigned: Vec<AssignedPartitions>) -> Result<Bytes> {
+pub(crate) fn encode_assignment(assigned: Vec<AssignedPartitions>) -> Result<Bytes> {
     let entry = |it: AssignedPartitions| {
         TopicPartition::default().with_topic(TopicName(it.topic.into())).with_partitions(it.partitions)
     };

@@ -46,7 +46,7 @@ pub struct Progress {
 impl Progress {
     /// Returns the total lag, or `None` if no partition has a known lag, such as before the first commit.
     #[must_use]
-    pub fn sum(all: &[Progress]) -> Option<i64> {
+    pub(crate) fn sum(all: &[Progress]) -> Option<i64> {
         all.iter().filter_map(|progress| progress.lag).reduce(|sum, lag| sum + lag)
     }
 
@@ -82,7 +82,7 @@ pub struct CommitCoverage {
 impl CommitCoverage {
     /// Counts one group's partitions with and without a committed offset.
     #[must_use]
-    pub fn of(all: &[Progress]) -> CommitCoverage {
+    pub(crate) fn of(all: &[Progress]) -> CommitCoverage {
         let begun = all.iter().filter(|progress| progress.committed.is_some()).count();
         let others = all.iter().filter_map(|progress| progress.unread.filter(|unread| *unread > 0));
         CommitCoverage {

@@ -88,7 +88,7 @@ pub(super) struct LagFacts<'a> {
 }
 
 impl LagFacts<'_> {
-    pub fn into_pending_record(self, now: i64, still_after_ms: i64) -> PendingRecord {
+    pub(crate) fn into_pending_record(self, now: i64, still_after_ms: i64) -> PendingRecord {
         let age = |time: i64| now.saturating_sub(time).max(0);
         let written = self.record.as_ref().and_then(|record| record.timestamp);
         // `came` is when the group's next record arrived: the start time of the open transaction if there is

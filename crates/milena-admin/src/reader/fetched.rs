@@ -14,7 +14,7 @@ use crate::Record;
 const MAX_BATCH: usize = 256 << 20;
 
 /// Appends the records from offset `next` up to `end`, exclusive. Returns the next offset to fetch.
-pub fn records(
+pub(crate) fn records(
     data: &PartitionData,
     next: i64,
     end: Option<i64>,
@@ -34,7 +34,7 @@ type Visitor<'a> = dyn FnMut(&milena_records::Record<'_>) -> bool + 'a;
 
 /// Passes the records from offset `next` to `take`, and returns the next offset to fetch. `max_batch` limits the
 /// decompressed size of a batch, in bytes.
-pub fn visit(
+pub(crate) fn visit(
     data: &PartitionData,
     mut next: i64,
     committed: bool,

@@ -16,7 +16,7 @@ const DEFAULTS_IN_UNITS: [(&str, &[(&str, i64)]); 3] = [
 
 /// Fills in missing topic config defaults from a broker's configs. Does nothing if the user may not describe
 /// broker configs.
-pub async fn add_defaults(settings: &mut [Setting], cluster: &Cluster) {
+pub(crate) async fn add_defaults(settings: &mut [Setting], cluster: &Cluster) {
     let units =
         |name: &str| DEFAULTS_IN_UNITS.iter().find(|(known, _)| *known == name).map(|(_, units)| *units);
     let missing: Vec<_> = settings

@@ -14,7 +14,7 @@ const MAX_RESPONSE_BYTES: usize = 1 << 20;
 
 /// Requests a new OAuth token. Each broker connection gets its own token, so that no connection starts with a
 /// token that is about to expire.
-pub async fn request_token(issuer: &Issuer) -> Result<String, String> {
+pub(crate) async fn request_token(issuer: &Issuer) -> Result<String, String> {
     let response = send(issuer).await.map_err(|error| error.to_string());
     let token = response.and_then(|response| read_token(response.status(), response.body()));
     token.map_err(|cause| format!("cannot get a token from {}: {cause}", issuer.endpoint))

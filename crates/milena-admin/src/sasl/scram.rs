@@ -13,7 +13,7 @@ use ring::{
 const MAX_ITERATIONS: u32 = 1 << 20;
 
 /// The state of one SCRAM exchange.
-pub struct Scram {
+pub(crate) struct Scram {
     hash: Hash,
     password: String,
     nonce: String,
@@ -54,7 +54,11 @@ fn random() -> Result<[u8; 24], String> {
 }
 
 /// Returns a new random salt and the salted password.
-pub fn salted(password: &str, sha512: bool, iterations: NonZeroU32) -> Result<(Vec<u8>, Vec<u8>), String> {
+pub(crate) fn salted(
+    password: &str,
+    sha512: bool,
+    iterations: NonZeroU32,
+) -> Result<(Vec<u8>, Vec<u8>), String> {
     let salt = random()?;
     Ok((salt.to_vec(), hash(sha512).salt(password, &salt, iterations)))
 }
@@ -69,7 +73,7 @@ impl Hash {
 
 impl Scram {
     /// Starts an exchange.
-    pub fn new(username: &str, password: &str, sha512: bool) -> Result<Scram, String> {
+    pub(crate) fn new(username: &str, password: &str, sha512: bool) -> Result<Scram, String> {
         Ok(Scram::with_nonce(username, password, hash(sha512), STANDARD.encode(random()?)))
     }
 
@@ -80,7 +84,7 @@ impl Scram {
     }
 
     /// See [`super::SaslExchange::next`].
-    pub fn next(&mut self, response: &[u8]) -> Result<Option<Bytes>, String> {
+    pub(crate) fn next(&mut self, response: &[u8]) -> Result<Option<Bytes>, String> {
         let response = str::from_utf8(response)
             .map_err(|_| "the broker's SCRAM message is not valid UTF-8".to_owned())?;
         match &self.state {

@@ -110,7 +110,7 @@ impl SchemaText {
     ///
     /// # Errors
     /// Fails for an unknown format, such as one that a plugin of another registry added.
-    pub fn format(&self) -> Result<Format> {
+    pub(crate) fn format(&self) -> Result<Format> {
         let unknown = || unreadable(format!("unsupported schema type {}", self.schema_type));
         Format::from_name(&self.schema_type).ok_or_else(unknown)
     }

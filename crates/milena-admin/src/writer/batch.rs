@@ -11,7 +11,7 @@ const MAX_RECORD_OVERHEAD: usize = 36;
 /// Maximum size of a record header's two varints, in bytes.
 const MAX_HEADER_OVERHEAD: usize = 10;
 
-pub struct Batch<'a> {
+pub(crate) struct Batch<'a> {
     pub partition: i32,
     /// The records, each with its index in the caller's list.
     pub records: Vec<(usize, &'a NewRecord)>,
@@ -22,14 +22,14 @@ pub struct Batch<'a> {
 }
 
 impl<'a> Batch<'a> {
-    pub fn new(partition: i32, records: Vec<(usize, &'a NewRecord)>) -> Self {
+    pub(crate) fn new(partition: i32, records: Vec<(usize, &'a NewRecord)>) -> Self {
         let max_bytes =
             HEADER_LEN + records.iter().map(|(_, record)| max_record_bytes(record)).sum::<usize>();
         Batch { partition, records, max_bytes, is_retry: false }
     }
 
     /// Adds a record, unless the batch could then exceed `limit` bytes.
-    pub fn try_push(&mut self, index: usize, record: &'a NewRecord, limit: usize) -> bool {
+    pub(crate) fn try_push(&mut self, index: usize, record: &'a NewRecord, limit: usize) -> bool {
         let max_bytes = self.max_bytes + max_record_bytes(record);
         if max_bytes <= limit {
             self.records.push((index, record));
@@ -38,25 +38,25 @@ impl<'a> Batch<'a> {
         max_bytes <= limit
     }
 
-    pub fn count(&self) -> i32 {
+    pub(crate) fn count(&self) -> i32 {
         self.records.len().try_into().unwrap_or(i32::MAX)
     }
 
-    pub fn halve(mut self) -> [Self; 2] {
+    pub(crate) fn halve(mut self) -> [Self; 2] {
         let second = self.records.split_off(self.records.len() / 2);
         [Batch::new(self.partition, self.records), Batch::new(self.partition, second)]
     }
 }
 
 /// Returns an upper bound on the size of a record in a batch.
-pub fn max_record_bytes(record: &NewRecord) -> usize {
+pub(crate) fn max_record_bytes(record: &NewRecord) -> usize {
     let size = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
     let headers =
         record.headers.iter().map(|header| MAX_HEADER_OVERHEAD + header.key.len() + size(&header.value));
     MAX_RECORD_OVERHEAD + size(&record.key) + size(&record.value) + headers.sum::<usize>()
 }
 
-pub fn encode<'a>(
+pub(crate) fn encode<'a>(
     mut builder: BatchBuilder,
     records: impl IntoIterator<Item = &'a NewRecord>,
 ) -> Result<Bytes> {
@@ -77,7 +77,7 @@ pub fn encode<'a>(
 }
 
 /// Converts the outcomes of batches to the results of their records, in the caller's order.
-pub fn results_by_record(outcomes: Vec<Outcome<'_>>) -> impl Iterator<Item = Result<Delivery>> {
+pub(crate) fn results_by_record(outcomes: Vec<Outcome<'_>>) -> impl Iterator<Item = Result<Delivery>> {
     let mut results = Vec::new();
     for (batch, result) in outcomes {
         for ((index, _), delta) in batch.records.into_iter().zip(0..) {

@@ -1,7 +1,7 @@
 //! The default partitioner of the Java client, so that a key maps to the same partition with either client.
 
 /// Returns the partition index for `key`.
-pub fn partition_for_key(key: &[u8], partitions: usize) -> usize {
+pub(crate) fn partition_for_key(key: &[u8], partitions: usize) -> usize {
     let hash = usize::try_from(murmur2(key) & 0x7fff_ffff).unwrap_or_default();
     hash.checked_rem(partitions).unwrap_or_default()
 }

@@ -98,7 +98,7 @@ pub(crate) fn problems(node: &Node, scanner: &mut ReplicaScanner) -> Status {
 }
 
 /// Computes the current status.
-pub fn status(node: &Node) -> Status {
+pub(crate) fn status(node: &Node) -> Status {
     let mut status = Status::default();
     for replica in node.view().hosted.replicas().filter(|replica| replica.is_leader()) {
         status.unavailable +=
@@ -115,7 +115,7 @@ pub fn status(node: &Node) -> Status {
 }
 
 /// Returns the metrics in the Prometheus text format. The names follow Kafka's `BrokerTopicMetrics`.
-pub fn metrics_text(broker: &Archiver) -> String {
+pub(crate) fn metrics_text(broker: &Archiver) -> String {
     let (status, mut text) = (status(&broker.node), String::new());
     let mut show = |name: &str, help: &str, (kind, suffix): (&str, &str), value: u64| {
         let _ = writeln!(

@@ -29,7 +29,7 @@ const MAX_PROBES: usize = 16;
 ///
 /// # Errors
 /// [`BucketError::Denied`] if the prefix holds none of those manifests, or the error of a failed request.
-pub async fn check_prefix(bucket: &Bucket, node: &Node) -> Result<(), BucketError> {
+pub(crate) async fn check_prefix(bucket: &Bucket, node: &Node) -> Result<(), BucketError> {
     check_previous_prefix(bucket, node).await?;
     let expected = expected_manifests(node);
     let Some((example, _)) = expected.values().next() else { return Ok(()) };

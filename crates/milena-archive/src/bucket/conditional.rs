@@ -33,7 +33,7 @@ impl Bucket {
     ///
     /// A faulty server may reject the write although the precondition holds. That is reported as a different
     /// error, because callers retry after `LostRace` and would retry forever.
-    pub async fn put_if(
+    pub(crate) async fn put_if(
         &self,
         name: &str,
         bytes: Bytes,
@@ -70,7 +70,7 @@ impl Bucket {
     ///
     /// # Errors
     /// [`BucketError::Denied`] if the server accepts such a write.
-    pub async fn check_conditions(&self, name: &str, bytes: Bytes) -> Result<(), BucketError> {
+    pub(crate) async fn check_conditions(&self, name: &str, bytes: Bytes) -> Result<(), BucketError> {
         let bare = self.bare_etags.load(Relaxed);
         self.expect_rejection(name, &bytes, None, bare).await?;
         self.expect_rejection(name, &bytes, Some(&Version::impossible()), bare).await

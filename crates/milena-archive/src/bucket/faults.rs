@@ -52,7 +52,7 @@ impl Faults {
 
     /// Sets the time that it takes to write a segment, a tail, or a part of one.
     #[cfg(test)]
-    pub(crate) fn set_record_latency(&self, latency: Duration) {
+    pub fn set_record_latency(&self, latency: Duration) {
         self.0.lock().record_latency = latency;
     }
 

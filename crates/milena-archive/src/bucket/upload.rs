@@ -50,7 +50,7 @@ impl Upload {
     ///
     /// # Errors
     /// See [`BucketError`]. The upload cannot be finished then.
-    pub async fn write(&mut self, bytes: Bytes) -> Result<(), BucketError> {
+    pub(crate) async fn write(&mut self, bytes: Bytes) -> Result<(), BucketError> {
         self.write_ahead(bytes).await?;
         self.until_sent().await
     }
@@ -87,7 +87,7 @@ impl Upload {
     ///
     /// # Errors
     /// See [`BucketError`].
-    pub async fn finish(mut self) -> Result<u64, BucketError> {
+    pub(crate) async fn finish(mut self) -> Result<u64, BucketError> {
         self.until_sent().await?;
         let Some(id) = self.id.clone() else {
             self.bucket.put_pieces(&self.name, &self.pieces, Condition::Always).await?;
@@ -111,14 +111,6 @@ impl Upload {
         }
         self.id = None;
         Ok(self.sent)
-    }
-
-    /// Aborts the upload, so that the bucket discards its parts.
-    pub async fn abort(mut self) {
-        self.sending.shutdown().await;
-        if let Some(id) = self.id.take() {
-            abort_multipart(self.bucket.clone(), self.name.clone(), id).await;
-        }
     }
 
     /// Marks the upload as broken until the step succeeds, so that it stays broken if the step is canceled.

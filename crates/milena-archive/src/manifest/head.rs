@@ -21,7 +21,7 @@ impl Manifest {
     }
 
     /// Returns the number of segments that are read from another cluster's prefix.
-    pub fn borrowed_count(&self) -> u64 {
+    pub(crate) fn borrowed_count(&self) -> u64 {
         self.total(|segment| segment.origin.is_some().into(), |page| page.borrowed_count)
     }
 

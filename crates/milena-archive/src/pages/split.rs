@@ -17,9 +17,9 @@ use crate::manifest::Segment;
 pub(crate) struct PageSize(pub usize);
 
 impl PageSize {
-    pub const DEFAULT: PageSize = PageSize(16);
+    pub(crate) const DEFAULT: PageSize = PageSize(16);
 
-    pub fn max_head_entries(self) -> usize {
+    pub(crate) fn max_head_entries(self) -> usize {
         3 * self.0
     }
 
@@ -80,7 +80,7 @@ pub(crate) struct Splitter<'a> {
 
 impl Splitter<'_> {
     /// Returns the entries that stay in the head, and the pages that must be stored before it.
-    pub fn split(&self, head: Page) -> (Page, Vec<(PageId, Bytes)>) {
+    pub(crate) fn split(&self, head: Page) -> (Page, Vec<(PageId, Bytes)>) {
         let mut items: Vec<Item> =
             head.entries().map(|(segment, lifetime)| Item::Entry(segment, lifetime)).collect();
         items.extend(head.pages.into_iter().map(|page| Item::Page(Box::new(page))));

@@ -106,7 +106,7 @@ impl RemoteTracker {
     /// state stored in the control plane must say that the partition has a manifest in the bucket. The leader
     /// must also have no pending request to change that state, because the change could take effect at any
     /// time.
-    pub fn allows_tiering(&self, leader_epoch: i32) -> bool {
+    pub(crate) fn allows_tiering(&self, leader_epoch: i32) -> bool {
         self.is_present() && self.proposal(leader_epoch).is_none()
     }
 

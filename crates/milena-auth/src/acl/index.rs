@@ -192,11 +192,6 @@ impl UserAcls {
         })
     }
 
-    /// Returns all rules that apply.
-    pub fn rules(&self) -> impl Iterator<Item = &AclRule> {
-        self.0.iter().flat_map(|user| &user.rules)
-    }
-
     /// Returns whether the operation is allowed on at least one resource of the type.
     #[must_use]
     pub fn allows_any(&self, host: IpAddr, kind: AclResourceType, operation: AclOperation) -> bool {

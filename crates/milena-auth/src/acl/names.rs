@@ -7,7 +7,7 @@ use milena_crds::{user::AclPatternType, zones::AddressRange};
 use super::operations::Rights;
 
 /// The wildcard name.
-pub const WILDCARD: &str = "*";
+pub(crate) const WILDCARD: &str = "*";
 
 /// Permissions by client address.
 #[derive(Clone, Debug, Default)]
@@ -45,7 +45,7 @@ impl ByHost {
 /// Permissions by resource name. Each entry includes the permissions of all matching shorter prefixes and of
 /// `*`, so a lookup only needs the most specific entry.
 #[derive(Clone, Debug, Default)]
-pub struct Names {
+pub(crate) struct Names {
     exact: HashMap<Box<str>, ByHost>,
     /// Prefix entries, sorted by text.
     prefixes: Vec<Prefix>,
@@ -61,7 +61,7 @@ struct Prefix {
 }
 
 /// One ACL rule, parsed for indexing.
-pub struct ParsedRule<'a> {
+pub(crate) struct ParsedRule<'a> {
     /// The resource name.
     pub name: &'a str,
     /// Whether `name` is a literal name or a prefix.
@@ -74,7 +74,7 @@ pub struct ParsedRule<'a> {
 
 impl Names {
     /// Builds the name index from ACL rules.
-    pub fn new<'a>(rules: impl Iterator<Item = ParsedRule<'a>>) -> Names {
+    pub(crate) fn new<'a>(rules: impl Iterator<Item = ParsedRule<'a>>) -> Names {
         let (mut exact, mut prefixes) = (HashMap::<&str, ByHost>::new(), HashMap::<&str, ByHost>::new());
         let mut every = ByHost::default();
         for ParsedRule { name, pattern, host, permissions } in rules {
@@ -97,13 +97,13 @@ impl Names {
     }
 
     /// Returns the permissions on the named resource.
-    pub fn of(&self, name: &str, host: IpAddr) -> Rights {
+    pub(crate) fn of(&self, name: &str, host: IpAddr) -> Rights {
         self.exact.get(name).unwrap_or_else(|| self.longest_prefix_entry(name)).from(host)
     }
 
     /// Returns the permissions that a client at `host` has on every resource whose name starts with
     /// `beginning`.
-    pub fn of_all(&self, beginning: &str, host: IpAddr) -> Rights {
+    pub(crate) fn of_all(&self, beginning: &str, host: IpAddr) -> Rights {
         self.longest_prefix_entry(beginning).from(host)
     }
 
@@ -123,12 +123,12 @@ impl Names {
     }
 
     /// Returns the literal names that have rules.
-    pub fn exact(&self) -> impl Iterator<Item = &str> {
+    pub(crate) fn exact(&self) -> impl Iterator<Item = &str> {
         self.exact.keys().map(AsRef::as_ref)
     }
 
     /// Returns the prefixes that have rules, and the empty prefix, which stands for the wildcard.
-    pub fn beginnings(&self) -> impl Iterator<Item = &str> {
+    pub(crate) fn beginnings(&self) -> impl Iterator<Item = &str> {
         self.prefixes.iter().map(|prefix| prefix.text.as_ref()).chain([""])
     }
 }

@@ -10,13 +10,13 @@ pub struct Operations(u16);
 
 impl Operations {
     /// The empty set.
-    pub const NONE: Operations = Operations(0);
+    pub(crate) const NONE: Operations = Operations(0);
     /// All operations, including future ones.
     pub const ALL: Operations = Operations(u16::MAX);
 
     /// Returns the set of the given operations.
     #[must_use]
-    pub const fn of(operations: &[AclOperation]) -> Operations {
+    pub(crate) const fn of(operations: &[AclOperation]) -> Operations {
         let (mut bits, mut rest) = (0, operations);
         while let [first, others @ ..] = rest {
             bits |= 1 << number(*first);
@@ -46,7 +46,7 @@ impl Operations {
 
     /// Returns whether the set contains the operation.
     #[must_use]
-    pub const fn has(self, operation: AclOperation) -> bool {
+    pub(crate) const fn has(self, operation: AclOperation) -> bool {
         self.0 & (1 << number(operation)) != 0
     }
 
@@ -171,7 +171,7 @@ fn implied(allowed: Operations) -> Operations {
 
 /// Returns the operations that imply `operation` when allowed, including `operation` itself.
 #[must_use]
-pub fn implying(operation: AclOperation) -> &'static [AclOperation] {
+pub(crate) fn implying(operation: AclOperation) -> &'static [AclOperation] {
     use AclOperation::{
         All, Alter, AlterConfigs, ClusterAction, Create, Delete, Describe, DescribeConfigs, IdempotentWrite,
         Read, TwoPhaseCommit, Write,

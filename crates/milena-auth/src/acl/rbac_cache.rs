@@ -11,11 +11,11 @@ use milena_crds::user::{AclOperation, AclResourceType};
 use super::operations::implying;
 
 /// Age at which a cached RBAC grant is checked again with the API server.
-pub const GRANT_REFRESH_AGE: Duration = Duration::from_secs(45);
+pub(crate) const GRANT_REFRESH_AGE: Duration = Duration::from_secs(45);
 /// Age at which a cached RBAC denial expires.
-pub const DENIAL_TTL: Duration = Duration::from_secs(5);
+pub(crate) const DENIAL_TTL: Duration = Duration::from_secs(5);
 /// Idle time after which an unused RBAC grant is evicted from the cache.
-pub const IDLE_TTL: Duration = Duration::from_secs(600);
+pub(crate) const IDLE_TTL: Duration = Duration::from_secs(600);
 
 /// An RBAC query: whether a user may perform an operation on a resource.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

@@ -66,7 +66,8 @@ impl Jwt<'_> {
 
     /// Returns the unverified `exp` claim, in seconds since the Unix epoch.
     #[must_use]
-    pub fn expires(&self) -> Option<u64> {
+    #[cfg(test)]
+    pub(crate) fn expires(&self) -> Option<u64> {
         self.time("exp")
     }
 

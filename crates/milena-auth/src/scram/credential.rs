@@ -9,11 +9,11 @@ use thiserror::Error;
 use super::ScramMechanism;
 
 /// Minimum iteration count, as in Kafka.
-pub const MIN_ITERATIONS: i32 = 4096;
+pub(crate) const MIN_ITERATIONS: i32 = 4096;
 /// Maximum iteration count.
-pub const MAX_ITERATIONS: i32 = 16_384;
+pub(crate) const MAX_ITERATIONS: i32 = 16_384;
 /// Default iteration count, as in Kafka's tools.
-pub const DEFAULT_ITERATIONS: i32 = 4096;
+pub(crate) const DEFAULT_ITERATIONS: i32 = 4096;
 
 /// The reason for an `UNACCEPTABLE_CREDENTIAL` error, in Kafka's wording.
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
@@ -47,7 +47,7 @@ pub fn user_credentials(user: &str, password: &str, random: [u8; 17]) -> UserCre
 ///
 /// # Errors
 /// Fails if the iteration count is out of range.
-pub fn hash_password(
+pub(crate) fn hash_password(
     mechanism: ScramMechanism,
     password: &str,
     salt: &[u8],

@@ -8,7 +8,7 @@ use crate::Denied;
 
 /// The `client-first-message`, which identifies the user.
 #[derive(Debug, PartialEq, Eq)]
-pub struct ClientFirst<'a> {
+pub(crate) struct ClientFirst<'a> {
     /// The GS2 header, which the final message repeats.
     pub gs2_header: &'a str,
     /// The message without the GS2 header.
@@ -25,7 +25,7 @@ pub struct ClientFirst<'a> {
 
 /// The `client-final-message`, which carries the proof.
 #[derive(Debug, PartialEq, Eq)]
-pub struct ClientFinal<'a> {
+pub(crate) struct ClientFinal<'a> {
     /// The text of the message before the proof attribute (`,p=`).
     pub without_proof: &'a str,
     /// The GS2 header of the first message.
@@ -38,7 +38,7 @@ pub struct ClientFinal<'a> {
 
 impl<'a> ClientFirst<'a> {
     /// Parses `n,[a=…],n=alice,r=…`.
-    pub fn parse(message: &'a [u8]) -> Result<ClientFirst<'a>, Denied> {
+    pub(crate) fn parse(message: &'a [u8]) -> Result<ClientFirst<'a>, Denied> {
         Self::read(message).ok_or_else(|| Denied::silently("malformed SCRAM client-first message"))
     }
 
@@ -60,7 +60,7 @@ impl<'a> ClientFirst<'a> {
 
 impl<'a> ClientFinal<'a> {
     /// Parses `c=biws,r=…,p=…`.
-    pub fn parse(message: &'a [u8]) -> Result<ClientFinal<'a>, Denied> {
+    pub(crate) fn parse(message: &'a [u8]) -> Result<ClientFinal<'a>, Denied> {
         Self::read(message).ok_or_else(|| Denied::silently("malformed SCRAM client-final message"))
     }
 
@@ -74,7 +74,7 @@ impl<'a> ClientFinal<'a> {
 }
 
 /// Unescapes a SASL name, in which `=2C` stands for a comma and `=3D` for an equals sign.
-pub fn sasl_name(name: &str) -> Option<Cow<'_, str>> {
+pub(crate) fn sasl_name(name: &str) -> Option<Cow<'_, str>> {
     if name.is_empty() || name.contains('\0') {
         return None;
     }

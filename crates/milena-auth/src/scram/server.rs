@@ -245,7 +245,7 @@ mod tests {
     fn exchange_matches_rfc_7677() {
         let salt = STANDARD.decode("W22ZaJ0SNY7soEsUEjb6gQ==").unwrap();
         let mechanism = ScramMechanism::Sha256;
-        let credential = crate::scram::hash_password(mechanism, "pencil", &salt, 4096).unwrap();
+        let credential = crate::scram::credential::hash_password(mechanism, "pencil", &salt, 4096).unwrap();
         let (challenged, response) = Challenged::begin(
             mechanism,
             b"n,,n=user,r=rOprNGfwEbeRWgbNEkqO",

@@ -126,7 +126,7 @@ pub fn read_certificates(text: &[u8]) -> Result<Vec<CertificateDer<'static>>, Co
 ///
 /// # Errors
 /// Fails if there is no certificate or a certificate is invalid.
-pub fn read_authorities(text: &[u8]) -> Result<RootCertStore, ConfigError> {
+pub(crate) fn read_authorities(text: &[u8]) -> Result<RootCertStore, ConfigError> {
     let mut roots = RootCertStore::empty();
     for certificate in read_certificates(text)? {
         roots.add(certificate).map_err(ConfigError::Authority)?;

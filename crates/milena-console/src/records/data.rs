@@ -6,7 +6,7 @@ use serde::Serialize;
 
 /// A key, a value or a header's value.
 #[derive(Debug, PartialEq, Eq, Serialize)]
-pub struct Data {
+pub(crate) struct Data {
     /// Full size in bytes.
     size: usize,
     #[serde(flatten)]
@@ -24,7 +24,7 @@ enum Content {
 
 impl Data {
     /// Keeps at most the first `most` bytes.
-    pub fn new(bytes: Option<&Bytes>, most: usize) -> Option<Data> {
+    pub(crate) fn new(bytes: Option<&Bytes>, most: usize) -> Option<Data> {
         let bytes = bytes?;
         let visible = bytes.get(..most).unwrap_or(bytes);
         let content = match str::from_utf8(bytes) {

@@ -22,7 +22,7 @@ const MAX_EXPORT_RECORDS: usize = 500;
 
 /// Handles `/api/export`: the records that the `places` parameter lists, in that order. `0:17.3:5` means
 /// offset 17 of partition 0 and offset 5 of partition 3.
-pub async fn export(session: &Session, call: &ApiRequest, memory_bytes: usize) -> ApiResult {
+pub(crate) async fn export(session: &Session, call: &ApiRequest, memory_bytes: usize) -> ApiResult {
     let most = memory_bytes.min(MAX_EXPORT_BYTES);
     let spans: Option<Vec<Span>> = call.need("places")?.split('.').map(span_of).collect();
     let spans = spans.filter(|spans| spans.len() <= MAX_EXPORT_RECORDS).ok_or_else(|| {

@@ -10,7 +10,7 @@ use crate::response::ApiError;
 const MAX_PATTERN_BYTES: usize = 1 << 20;
 
 /// Case-insensitive substrings that a record must contain.
-pub struct Filter {
+pub(crate) struct Filter {
     key: Option<Regex>,
     value: Option<Regex>,
     header: Option<Regex>,
@@ -18,12 +18,16 @@ pub struct Filter {
 
 impl Filter {
     /// Creates a filter on the key, the value, and the name or value of any header.
-    pub fn new(key: Option<&str>, value: Option<&str>, header: Option<&str>) -> Result<Filter, ApiError> {
+    pub(crate) fn new(
+        key: Option<&str>,
+        value: Option<&str>,
+        header: Option<&str>,
+    ) -> Result<Filter, ApiError> {
         Ok(Filter { key: literal(key)?, value: literal(value)?, header: literal(header)? })
     }
 
     /// Returns whether the record matches all conditions.
-    pub fn takes(&self, record: &Record) -> bool {
+    pub(crate) fn takes(&self, record: &Record) -> bool {
         let has = |wanted: &Option<Regex>, bytes: Option<&Bytes>| {
             wanted.as_ref().is_none_or(|wanted| bytes.is_some_and(|bytes| wanted.is_match(bytes)))
         };

@@ -11,7 +11,7 @@ use crate::response::ApiError;
 const MAX_OFFSETS_PER_STEP: usize = 10_000;
 
 /// A scan of a topic's records: backward from the newest records, or forward from a position.
-pub struct Walk<R> {
+pub(crate) struct Walk<R> {
     backwards: bool,
     ways: Vec<PartitionCursor>,
     found: Vec<Found<R>>,
@@ -20,7 +20,7 @@ pub struct Walk<R> {
 }
 
 /// Progress of the scan in one partition.
-pub struct PartitionCursor {
+pub(crate) struct PartitionCursor {
     partition: i32,
     /// Start offset of the scan.
     begin: i64,
@@ -34,7 +34,7 @@ pub struct PartitionCursor {
 }
 
 /// A record that matches the search filter.
-pub struct Found<R> {
+pub(crate) struct Found<R> {
     partition: i32,
     offset: i64,
     time: i64,
@@ -44,20 +44,20 @@ pub struct Found<R> {
 
 impl PartitionCursor {
     /// Creates a cursor that starts at offset `next` and scans toward offset `bound`.
-    pub fn new(partition: i32, next: i64, bound: i64) -> PartitionCursor {
+    pub(crate) fn new(partition: i32, next: i64, bound: i64) -> PartitionCursor {
         PartitionCursor { partition, begin: next, next, bound, time: None }
     }
 }
 
 impl<R> Walk<R> {
     /// Creates a scan. `ways` holds one cursor per partition, and must be sorted by partition number.
-    pub fn new(backwards: bool, ways: Vec<PartitionCursor>) -> Walk<R> {
+    pub(crate) fn new(backwards: bool, ways: Vec<PartitionCursor>) -> Walk<R> {
         Walk { backwards, ways, found: Vec::new(), stride: 0 }
     }
 
     /// Returns the offset ranges to read next for a page of `wanted` records, or none if the page is
     /// complete.
-    pub fn next(&mut self, wanted: usize) -> Vec<Span> {
+    pub(crate) fn next(&mut self, wanted: usize) -> Vec<Span> {
         self.sort();
         // Once enough records are found, do not read from a partition whose remaining records would all sort
         // after the last wanted record.
@@ -80,7 +80,7 @@ impl<R> Walk<R> {
 
     /// Adds a record that the caller has read to the scan. `what` is the row to display, or `None` if the
     /// record does not match the filter.
-    pub fn see(&mut self, (partition, offset, time): (i32, i64, i64), what: Option<R>) {
+    pub(crate) fn see(&mut self, (partition, offset, time): (i32, i64, i64), what: Option<R>) {
         let way = self.ways.binary_search_by_key(&partition, |way| way.partition).ok();
         if let Some(way) = way.and_then(|index| self.ways.get_mut(index)) {
             let further = if self.backwards { i64::min } else { i64::max };
@@ -93,7 +93,7 @@ impl<R> Walk<R> {
 
     /// Returns one page of records, and the cursor for the next page. The cursor is past the returned records
     /// and past all scanned records that did not match.
-    pub fn end(mut self, wanted: usize, mut past: PageCursor) -> (Vec<Found<R>>, Option<PageCursor>) {
+    pub(crate) fn end(mut self, wanted: usize, mut past: PageCursor) -> (Vec<Found<R>>, Option<PageCursor>) {
         self.sort();
         let left = self.found.split_off(wanted.min(self.found.len()));
         let mut more = false;
@@ -112,7 +112,7 @@ impl<R> Walk<R> {
 
     /// Returns how far in time the scan has got: the timestamp that all unfinished partitions have reached.
     /// If every partition is finished, returns the timestamp that is furthest in the scan direction.
-    pub fn reached(&self) -> Option<i64> {
+    pub(crate) fn reached(&self) -> Option<i64> {
         let open = self.ways.iter().filter(|way| way.next != way.bound).filter_map(|way| way.time);
         let all = self.ways.iter().filter_map(|way| way.time);
         let reached = if self.backwards { open.max().or(all.min()) } else { open.min().or(all.max()) };
@@ -158,11 +158,11 @@ impl PartitionCursor {
 /// The position at which the next page of records starts: one offset per partition, encoded in the URL as
 /// `0:17.3:5`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct PageCursor(BTreeMap<i32, i64>);
+pub(crate) struct PageCursor(BTreeMap<i32, i64>);
 
 impl PageCursor {
     /// Returns the offset at which the scan of `partition` resumes.
-    pub fn of(&self, partition: i32) -> Option<i64> {
+    pub(crate) fn of(&self, partition: i32) -> Option<i64> {
         self.0.get(&partition).copied()
     }
 }

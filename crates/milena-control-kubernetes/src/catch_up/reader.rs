@@ -42,7 +42,7 @@ const READ_TIMEOUT: Duration = milena_kubeclient::REQUEST_TIMEOUT;
 /// Selects the objects whose current resourceVersion is read from the API server. The caller then waits until
 /// the broker's watch of these objects has reached that version.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Read {
+pub(crate) enum Read {
     /// The KafkaCluster.
     Cluster,
     /// The KafkaTopic with this object name.
@@ -58,7 +58,7 @@ pub enum Read {
 }
 
 /// A caller's request for the current resourceVersion of some objects.
-pub struct Request {
+pub(crate) struct Request {
     /// The objects to read.
     pub read: Read,
     /// Receives the objects' highest resourceVersion, or the cause of the failure.
@@ -66,20 +66,24 @@ pub struct Request {
 }
 
 /// The task that reads current resourceVersions from the API server, in rate-limited rounds.
-pub struct Reader {
+pub(crate) struct Reader {
     source: Source,
     queue: mpsc::UnboundedReceiver<Request>,
 }
 
 impl Reader {
     /// Creates a reader that serves the requests in `queue`.
-    pub fn new(client: Client, place: &BrokerIdentity, queue: mpsc::UnboundedReceiver<Request>) -> Reader {
+    pub(crate) fn new(
+        client: Client,
+        place: &BrokerIdentity,
+        queue: mpsc::UnboundedReceiver<Request>,
+    ) -> Reader {
         let source = Source { client, namespace: place.namespace.clone(), cluster: place.cluster.clone() };
         Reader { source, queue }
     }
 
     /// Serves requests until the queue is closed.
-    pub async fn run(mut self) {
+    pub(crate) async fn run(mut self) {
         let mut next_round = Instant::now().checked_sub(BURST).unwrap_or_else(Instant::now);
         while let Some(first) = self.queue.recv().await {
             if next_round > Instant::now() {

@@ -12,7 +12,7 @@ use crate::{index::Index, metadata_cache::CachedMetadata, retention_guard::Revis
 
 /// The KafkaTopics whose spec is not in effect.
 #[derive(Default)]
-pub struct RefusedTopics {
+pub(crate) struct RefusedTopics {
     /// The resources by name. A scale-up can make them acceptable.
     pub requested: BTreeMap<String, KafkaTopic>,
     /// The topics of the previous process, until the KafkaTopics are listed. They have the only copy of the
@@ -22,7 +22,7 @@ pub struct RefusedTopics {
 
 impl RefusedTopics {
     /// Returns the resource with the settings and the generation that are in effect.
-    pub fn in_effect<'a>(
+    pub(crate) fn in_effect<'a>(
         &mut self,
         topic: &'a KafkaTopic,
         brokers: i32,

@@ -25,25 +25,25 @@ const MAX_FILE_BYTES: u64 = 1024;
 
 /// A write to the Lease. Later writes compare as greater.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct LeasePosition {
+pub(crate) struct LeasePosition {
     epoch: i32,
     writes: u64,
 }
 
 impl LeasePosition {
     /// Returns the position of a Lease's last write.
-    pub fn of(lease: &Lease) -> LeasePosition {
+    pub(crate) fn of(lease: &Lease) -> LeasePosition {
         let writes = lease.annotations().get(WRITES).and_then(|text| text.parse().ok());
         LeasePosition { epoch: epoch(lease), writes: writes.unwrap_or(0) }
     }
 
     /// Returns whether `lease` is from before this write.
-    pub fn is_lost_in(self, lease: &Lease) -> bool {
+    pub(crate) fn is_lost_in(self, lease: &Lease) -> bool {
         LeasePosition::of(lease) < self
     }
 
     /// Marks `lease` as the write that follows this one.
-    pub fn advance(self, mut lease: Lease) -> Lease {
+    pub(crate) fn advance(self, mut lease: Lease) -> Lease {
         lease.annotations_mut().insert(WRITES.to_owned(), self.writes.saturating_add(1).to_string());
         lease
     }
@@ -52,7 +52,7 @@ impl LeasePosition {
 /// The content of the `lease-position` file.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub struct SavedPosition {
+pub(crate) struct SavedPosition {
     /// A write that the API server has confirmed.
     pub position: LeasePosition,
     /// A log generation that startup replaced although it ended with a clean shutdown. The states of missing
@@ -62,16 +62,16 @@ pub struct SavedPosition {
 
 /// The `lease-position` file. Without it, a restore is detected only from generations or a declaration.
 #[derive(Clone)]
-pub struct PositionFile(PathBuf);
+pub(crate) struct PositionFile(PathBuf);
 
 impl PositionFile {
     /// Returns the file in a data directory.
-    pub fn of(dir: &Path) -> PositionFile {
+    pub(crate) fn of(dir: &Path) -> PositionFile {
         PositionFile(dir.join(FILE_NAME))
     }
 
     /// Reads the file. A missing or damaged file counts as no write.
-    pub fn load(&self) -> SavedPosition {
+    pub(crate) fn load(&self) -> SavedPosition {
         let bytes = private_file::read(&self.0, MAX_FILE_BYTES).ok().flatten();
         bytes.and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default()
     }
@@ -87,17 +87,17 @@ impl PositionFile {
     }
 
     /// Records whether the log generation that `snapshot` replaces has ended cleanly. Blocks on disk I/O.
-    pub fn record_outdated(&self, snapshot: &Snapshot) {
+    pub(crate) fn record_outdated(&self, snapshot: &Snapshot) {
         self.save(self.load().position, snapshot.clean_generation.map(|generation| generation.to_string()));
     }
 
     /// Updates only the position. Blocks on disk I/O.
-    pub fn update(&self, position: LeasePosition) {
+    pub(crate) fn update(&self, position: LeasePosition) {
         self.save(position, self.load().clean_generation);
     }
 
     /// Saves the first write after each metadata change, so that a backup that lacks the change lacks the write.
-    pub async fn follow(
+    pub(crate) async fn follow(
         self,
         mut images: watch::Receiver<Arc<ClusterImage>>,
         mut positions: watch::Receiver<LeasePosition>,

@@ -18,12 +18,12 @@ use milena_crds::{names, partition::Generation, rollback};
 use super::super::broker_identity::BrokerIdentity;
 
 /// The Lease duration. A broker that has not renewed for this long is probably dead.
-pub const DURATION: Duration = Duration::from_secs(3);
+pub(crate) const DURATION: Duration = Duration::from_secs(3);
 
 /// One incarnation of this broker: the data that distinguishes this process from others with the same broker
 /// ID.
 #[derive(Clone, Debug)]
-pub struct Incarnation {
+pub(crate) struct Incarnation {
     /// The broker's identity.
     pub place: BrokerIdentity,
     /// The broker's log generation, which changes whenever its data may have lost acknowledged records.
@@ -36,7 +36,7 @@ pub struct Incarnation {
 
 /// Who holds this broker's Lease: this process, another process, or nobody.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Holder {
+pub(crate) enum Holder {
     /// This process.
     Me,
     /// Nobody holds the Lease, because its last holder released it on a clean shutdown.
@@ -52,7 +52,7 @@ pub enum Holder {
 
 impl Incarnation {
     /// Returns who holds the Lease.
-    pub fn holder(&self, lease: &Lease) -> Holder {
+    pub(crate) fn holder(&self, lease: &Lease) -> Holder {
         let holder = lease.spec.as_ref().and_then(|spec| spec.holder_identity.as_deref()).unwrap_or("");
         match holder {
             "" => Holder::Free,
@@ -62,7 +62,7 @@ impl Incarnation {
     }
 
     /// Returns the report with which this incarnation starts.
-    pub fn initial_report(&self) -> LeaseReport {
+    pub(crate) fn initial_report(&self) -> LeaseReport {
         LeaseReport {
             client_endpoint: Some(format!("{}:{}", self.place.host(), names::KAFKA_PORT)),
             internal: Some(self.endpoint),
@@ -77,7 +77,7 @@ impl Incarnation {
     }
 
     /// Builds a new Lease. The owner reference makes Kubernetes delete it with the KafkaCluster.
-    pub fn first(&self, epoch: i32, owner: OwnerReference, now: Timestamp) -> Lease {
+    pub(crate) fn first(&self, epoch: i32, owner: OwnerReference, now: Timestamp) -> Lease {
         let metadata = ObjectMeta {
             name: Some(self.place.pod.clone()),
             namespace: Some(self.place.namespace.clone()),
@@ -89,7 +89,13 @@ impl Incarnation {
 
     /// Updates a Lease with this incarnation's state. Keeps other writers' labels and annotations, and the
     /// resourceVersion, which makes the write a compare-and-swap.
-    pub fn renewed(&self, mut lease: Lease, epoch: i32, report: &LeaseReport, now: Timestamp) -> Lease {
+    pub(crate) fn renewed(
+        &self,
+        mut lease: Lease,
+        epoch: i32,
+        report: &LeaseReport,
+        now: Timestamp,
+    ) -> Lease {
         let is_acquisition = self.holder(&lease) != Holder::Me;
         let old = lease.spec.take().unwrap_or_default();
         lease.metadata.managed_fields = None;
@@ -110,7 +116,7 @@ impl Incarnation {
 
     /// Builds the Lease for a clean shutdown. It has no holder, so nobody waits for it to expire. The broker
     /// epoch is kept. `features` are the broker's current features, which still describe its logs.
-    pub fn released(&self, lease: Lease, epoch: i32, features: Features, now: Timestamp) -> Lease {
+    pub(crate) fn released(&self, lease: Lease, epoch: i32, features: Features, now: Timestamp) -> Lease {
         // The report about restored resources protects data while this broker is down, too.
         let rollback = lease.annotations().get(rollback::REPORT).cloned();
         let report = LeaseReport { draining: true, features, rollback, ..self.initial_report() };
@@ -128,7 +134,7 @@ impl Incarnation {
 /// `before` is the Lease being replaced, and `written` has the annotations that this process last wrote. If
 /// another writer, such as the operator, changed the Lease while it had the label, the other brokers missed
 /// that change. This write then omits the label, so that their watches deliver the changed Lease.
-pub fn label_renewal(lease: &mut Lease, before: &Lease, written: &BTreeMap<String, String>) {
+pub(crate) fn label_renewal(lease: &mut Lease, before: &Lease, written: &BTreeMap<String, String>) {
     let say_the_same = |one: &BTreeMap<String, String>, other: &BTreeMap<String, String>| {
         // Compare the annotations without `milena.dev/bytes-to-send`, because it changes constantly and only
         // the operator reads it.
@@ -145,17 +151,17 @@ pub fn label_renewal(lease: &mut Lease, before: &Lease, written: &BTreeMap<Strin
 }
 
 /// Returns whether the Lease was released, or the operator has marked its holder as dead (safety rule 7).
-pub fn is_holder_gone(lease: &Lease) -> bool {
+pub(crate) fn is_holder_gone(lease: &Lease) -> bool {
     is_released(lease) || is_marked_dead(lease)
 }
 
 /// Returns whether the last holder released the Lease when it stopped.
-pub fn is_released(lease: &Lease) -> bool {
+pub(crate) fn is_released(lease: &Lease) -> bool {
     lease.spec.as_ref().is_none_or(|spec| spec.holder_identity.is_none())
 }
 
 /// Returns the broker epoch in a Lease.
-pub fn epoch(lease: &Lease) -> i32 {
+pub(crate) fn epoch(lease: &Lease) -> i32 {
     lease.spec.as_ref().and_then(|spec| spec.lease_transitions).unwrap_or(0)
 }
 
@@ -167,13 +173,13 @@ fn is_marked_dead(lease: &Lease) -> bool {
 /// Returns the Lease's broker epoch if it is later than `last_epoch`, the last epoch recorded in the data
 /// directories. In that case another process has run as this broker since the directories were last used, and
 /// they lack the records that it acknowledged. Returns `None` if the directories have no recorded epoch.
-pub fn later_incarnation(lease: &Lease, last_epoch: i32) -> Option<i32> {
+pub(crate) fn later_incarnation(lease: &Lease, last_epoch: i32) -> Option<i32> {
     let epoch = epoch(lease);
     (last_epoch > 0 && epoch > last_epoch).then_some(epoch)
 }
 
 /// Returns the epoch for a new incarnation, which is higher than any in the Lease or the data directory.
-pub fn next_epoch(lease: Option<&Lease>, remembered: i32) -> i32 {
+pub(crate) fn next_epoch(lease: Option<&Lease>, remembered: i32) -> i32 {
     lease.map_or(0, epoch).max(remembered).max(0).saturating_add(1)
 }
 

@@ -24,7 +24,7 @@ const COUNTED_FROM: i64 = 1_767_225_600;
 /// What a starting broker found in its data directories. It is used to decide whether the directories were
 /// restored from a volume snapshot.
 #[derive(Clone, Copy, Debug)]
-pub struct StartupEvidence {
+pub(crate) struct StartupEvidence {
     last: LastIncarnation,
     generation: Generation,
     /// Whether the broker already has a new log generation because an earlier startup suspected that the
@@ -128,7 +128,7 @@ fn annotation<'a>(lease: &'a Lease, name: &str) -> Option<&'a str> {
 /// Annotates the Lease with the log mark, a counter on disk that increases while records are written. At the
 /// next startup, the broker compares the annotation with the counter on disk to detect a restored volume. If
 /// there are several data directories, the lowest of their counters is used.
-pub fn marked(lease: Lease, dirs: &[Arc<LogDir>]) -> Lease {
+pub(crate) fn marked(lease: Lease, dirs: &[Arc<LogDir>]) -> Lease {
     with_mark(lease, dirs.iter().map(|dir| dir.mark()).min().unwrap_or(0))
 }
 
@@ -140,7 +140,7 @@ fn with_mark(mut lease: Lease, mark: u64) -> Lease {
 
 impl StartupEvidence {
     /// Inspects the data directories at startup. `generation` is their current log generation.
-    pub fn new(dirs: &LogDirs, generation: Generation, position: LeasePosition) -> StartupEvidence {
+    pub(crate) fn new(dirs: &LogDirs, generation: Generation, position: LeasePosition) -> StartupEvidence {
         let last = dirs.last_incarnation();
         let witness = match dirs.check_witnesses() {
             // The broker was killed and never had a witness file (a copy of the log end offsets, kept outside
@@ -154,23 +154,23 @@ impl StartupEvidence {
 
     /// Returns whether the witness file, which records the log ends outside the volume, shows that the data
     /// is complete.
-    pub fn is_witnessed(&self) -> bool {
+    pub(crate) fn is_witnessed(&self) -> bool {
         self.has_earlier_epoch() && self.witness == WitnessCheck::Complete
     }
 
     /// Returns whether an earlier broker process has recorded its broker epoch in these data directories.
-    pub fn has_earlier_epoch(&self) -> bool {
+    pub(crate) fn has_earlier_epoch(&self) -> bool {
         self.last.epoch > 0
     }
 
     /// Returns whether the data files were copied since the broker last ran, as when a volume is restored
     /// from a snapshot.
-    pub fn is_copy(&self) -> bool {
+    pub(crate) fn is_copy(&self) -> bool {
         self.last.whereabouts == VolumeContinuity::Copied
     }
 
     /// Returns whether the API server has lost writes to the Lease, as in an etcd restore.
-    pub fn is_rolled_back(&self, lease: Option<&Lease>) -> bool {
+    pub(crate) fn is_rolled_back(&self, lease: Option<&Lease>) -> bool {
         lease.is_some_and(|lease| self.position.is_lost_in(lease))
     }
 
@@ -198,7 +198,7 @@ impl StartupEvidence {
 
     /// Compares the data directories with `lease`, the Lease that this broker left before it restarted, if
     /// any. Returns `Some` if the data may be stale, in which case the broker needs a new log generation.
-    pub fn detect_stale_data(&self, lease: Option<&Lease>, now: Timestamp) -> Option<Snapshot> {
+    pub(crate) fn detect_stale_data(&self, lease: Option<&Lease>, now: Timestamp) -> Option<Snapshot> {
         let LastIncarnation { epoch: last_epoch, mark: last_mark, clean, whereabouts } = self.last;
         let noted = lease.and_then(LeaseMark::of);
         let mark = noted.as_ref().map(|noted| noted.mark);

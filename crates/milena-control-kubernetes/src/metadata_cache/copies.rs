@@ -35,7 +35,7 @@ impl CacheLocation {
     }
 
     /// Returns the location of the metadata cache file in each online log directory.
-    pub fn in_all(dirs: &LogDirs) -> Vec<CacheLocation> {
+    pub(crate) fn in_all(dirs: &LogDirs) -> Vec<CacheLocation> {
         let home = |dir: &Arc<LogDir>| CacheLocation { file: dir.path().join(NAME), dir: Some(dir.clone()) };
         dirs.in_service().map(home).collect()
     }
@@ -62,7 +62,7 @@ struct Copy {
 }
 
 /// The metadata cache files, each in a different log directory.
-pub struct Copies {
+pub(crate) struct Copies {
     /// The cache files, in order of preference.
     copies: Vec<Copy>,
     /// Sequence number of the last write.
@@ -75,7 +75,7 @@ impl Copies {
     ///
     /// # Errors
     /// No file is readable, or a file has an unknown format.
-    pub fn open(
+    pub(crate) fn open(
         homes: Vec<CacheLocation>,
         generation: Generation,
     ) -> Result<(Copies, Vec<Content>), FileError> {
@@ -109,7 +109,7 @@ impl Copies {
     ///
     /// # Errors
     /// No copy could be written.
-    pub fn write<I: Iterator<Item = Record>>(
+    pub(crate) fn write<I: Iterator<Item = Record>>(
         &mut self,
         records: &[Record],
         durable: bool,

@@ -69,7 +69,7 @@ pub enum FileError {
 /// One line of the metadata cache file.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub enum Record {
+pub(crate) enum Record {
     /// The cluster's ID and configuration.
     Cluster {
         /// Kafka cluster ID.
@@ -175,7 +175,7 @@ struct Header {
 
 /// The content of a cache file.
 #[derive(Debug, Default)]
-pub struct Content {
+pub(crate) struct Content {
     /// The broker's log generation when the file was written, or `None` if there was no file. The generation
     /// changes whenever the broker may have lost records.
     pub generation: Option<Generation>,
@@ -187,7 +187,7 @@ pub struct Content {
 
 /// One metadata cache file. Tracks the file's growth to decide when to rewrite it.
 #[derive(Debug)]
-pub struct File {
+pub(crate) struct File {
     path: PathBuf,
     generation: Generation,
     open: Option<fs::File>,
@@ -202,7 +202,7 @@ impl File {
     ///
     /// # Errors
     /// The file is unreadable or has an unknown format.
-    pub fn open(path: PathBuf, generation: Generation) -> Result<(File, Content), FileError> {
+    pub(crate) fn open(path: PathBuf, generation: Generation) -> Result<(File, Content), FileError> {
         let content = match fs::File::open(&path) {
             Ok(file) => read(&path, file)?,
             Err(error) if error.kind() == io::ErrorKind::NotFound => Content::default(),
@@ -219,7 +219,7 @@ impl File {
     }
 
     /// Returns whether the file has doubled since its last rewrite and is large enough to compact.
-    pub fn needs_compaction(&self) -> bool {
+    pub(crate) fn needs_compaction(&self) -> bool {
         self.length > MIN_COMPACTION_BYTES.max(self.whole.saturating_mul(2))
     }
 
@@ -227,7 +227,7 @@ impl File {
     ///
     /// # Errors
     /// An I/O operation failed. The file's content is then unknown.
-    pub fn append(&mut self, records: &[Record], durable: bool) -> Result<(), FileError> {
+    pub(crate) fn append(&mut self, records: &[Record], durable: bool) -> Result<(), FileError> {
         let Some(file) = &mut self.open else {
             return Err(failed("append to", &self.path)(io::ErrorKind::NotFound.into()));
         };
@@ -247,7 +247,7 @@ impl File {
     ///
     /// # Errors
     /// An I/O operation failed. The file has either the old or the new records.
-    pub fn replace(&mut self, records: impl Iterator<Item = Record>) -> Result<(), FileError> {
+    pub(crate) fn replace(&mut self, records: impl Iterator<Item = Record>) -> Result<(), FileError> {
         self.open = None;
         let (file, length) = self.write_whole(records).map_err(failed("write", &self.path))?;
         self.open = Some(file);
@@ -334,14 +334,14 @@ fn failed(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> FileEr
 
 impl Record {
     /// Builds the record for the cluster's ID and configuration.
-    pub fn cluster(image: &ClusterImage) -> Record {
+    pub(crate) fn cluster(image: &ClusterImage) -> Record {
         let Settings { all, own, groups, .. } = image.settings.as_ref().clone();
         let authorization = image.users.authorization.as_deref().cloned();
         Record::Cluster { id: image.cluster_id.to_string(), settings: all, own, groups, authorization }
     }
 
     /// Builds the record that turns the history `old` into `new`, if they differ.
-    pub fn history(old: &History, new: &History) -> Option<Record> {
+    pub(crate) fn history(old: &History, new: &History) -> Option<Record> {
         let changes = retention_guard::changes(&old.revisions, &new.revisions);
         let revisions: BTreeMap<_, _> =
             changes.map(|(id, new)| (id, new.map(|new| Revision::clone(new)))).collect();
@@ -350,7 +350,7 @@ impl Record {
     }
 
     /// Builds the record for a broker.
-    pub fn of_broker(id: i32, broker: &BrokerInfo) -> Record {
+    pub(crate) fn of_broker(id: i32, broker: &BrokerInfo) -> Record {
         let text = |text: &Option<Arc<str>>| text.as_deref().map(str::to_owned);
         Record::Broker {
             id,
@@ -364,7 +364,7 @@ impl Record {
     }
 
     /// Builds the record for a topic.
-    pub fn of_topic(topic: &Topic) -> Record {
+    pub(crate) fn of_topic(topic: &Topic) -> Record {
         Record::Topic {
             id: topic.id,
             name: topic.name.to_string(),
@@ -383,7 +383,7 @@ impl Record {
 
     /// Returns the broker if this is a broker record. Its liveness is unknown, so it counts as alive and
     /// clients may try it.
-    pub fn broker(&self) -> Option<BrokerInfo> {
+    pub(crate) fn broker(&self) -> Option<BrokerInfo> {
         let Record::Broker { host, port, rack, features, pod_ip, internal, .. } = self else { return None };
         let text = |text: &Option<String>| text.as_deref().map(Arc::from);
         let mut features: Features = features.parse().unwrap_or_default();
@@ -404,7 +404,7 @@ impl Record {
     }
 
     /// Returns the topic if this is a topic record.
-    pub fn topic(&self) -> Option<Topic> {
+    pub(crate) fn topic(&self) -> Option<Topic> {
         let Record::Topic { id, name, config, replicas, partitions, remote, mirror, origin } = self else {
             return None;
         };

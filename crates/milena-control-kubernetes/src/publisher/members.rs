@@ -20,7 +20,7 @@ use super::super::{
 type Brokers = OrdMap<i32, BrokerInfo>;
 
 /// The registered addresses and keys of the cluster's brokers and operator, as last seen.
-pub struct Members {
+pub(crate) struct Members {
     place: BrokerIdentity,
     /// Whether the KafkaCluster's `Members` condition is true, which means that all brokers and the operator
     /// are registered in the KafkaPartitions object `<cluster>-members`.
@@ -35,13 +35,13 @@ pub struct Members {
 
 impl Members {
     /// Creates an empty member list for this broker's cluster.
-    pub fn new(place: BrokerIdentity) -> Members {
+    pub(crate) fn new(place: BrokerIdentity) -> Members {
         Members { place, are_known: false, named: None, published: None }
     }
 
     /// Applies a watch event. A deletion of the members object is ignored, because the operator re-creates
     /// it.
-    pub fn apply_change(&mut self, change: &Change) {
+    pub(crate) fn apply_change(&mut self, change: &Change) {
         match change {
             Change::Cluster(ObjectChange::Applied(cluster)) => {
                 let are_known = members::are_known(cluster);
@@ -60,7 +60,7 @@ impl Members {
     }
 
     /// Returns the image with only the registered brokers, using their registered addresses and keys.
-    pub fn confirm(&mut self, image: Arc<ClusterImage>) -> Arc<ClusterImage> {
+    pub(crate) fn confirm(&mut self, image: Arc<ClusterImage>) -> Arc<ClusterImage> {
         if !self.are_known {
             return image;
         }
@@ -99,7 +99,7 @@ impl Members {
 
     /// Returns the registration (address, public key and broker epoch) that this broker must write to the
     /// KafkaPartitions object `<cluster>-members`, or `None` if there is nothing to write now.
-    pub fn unwritten(&self, image: &ClusterImage, epoch: i32) -> Option<Registration> {
+    pub(crate) fn unwritten(&self, image: &ClusterImage, epoch: i32) -> Option<Registration> {
         let address = self.place.pod_ip.as_ref().and_then(|address| address.parse::<IpAddr>().ok());
         let endpoint = image.brokers.get(&self.place.broker)?.internal;
         let own = Registration { epoch, address, endpoint };

@@ -24,7 +24,7 @@ use super::super::{MANAGER, broker_identity::BrokerIdentity};
 const REGISTRATION_RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// Writes this broker's address and public key to the API server, with at most one request in flight.
-pub struct Registrar {
+pub(crate) struct Registrar {
     api: Api<KafkaPartitions>,
     object: String,
     annotation: String,
@@ -36,7 +36,7 @@ pub struct Registrar {
 
 impl Registrar {
     /// Creates a registrar for this broker.
-    pub fn new(client: Client, place: &BrokerIdentity) -> Registrar {
+    pub(crate) fn new(client: Client, place: &BrokerIdentity) -> Registrar {
         Registrar {
             api: Api::namespaced(client, &place.namespace),
             object: object_name(&place.cluster),
@@ -47,7 +47,7 @@ impl Registrar {
     }
 
     /// Starts writing the registration, unless a write is in flight.
-    pub fn write(&mut self, registration: Registration) {
+    pub(crate) fn write(&mut self, registration: Registration) {
         while self.under_way.try_join_next().is_some() {}
         if !self.under_way.is_empty() {
             return;

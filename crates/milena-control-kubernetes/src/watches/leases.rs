@@ -29,14 +29,14 @@ const LIST_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Starts Lease watches.
 #[derive(Clone)]
-pub struct Leases {
+pub(crate) struct Leases {
     api: Api<Guarded<Lease>>,
     of_cluster: String,
 }
 
 impl Leases {
     /// Creates the watcher for this broker's cluster.
-    pub fn new(client: &Client, place: &BrokerIdentity) -> Leases {
+    pub(crate) fn new(client: &Client, place: &BrokerIdentity) -> Leases {
         Leases {
             api: Api::namespaced(client.clone(), &place.namespace),
             of_cluster: format!("{}={}", names::CLUSTER, place.cluster),
@@ -44,7 +44,7 @@ impl Leases {
     }
 
     /// Starts a watch.
-    pub fn events(&self) -> Events<Lease> {
+    pub(crate) fn events(&self) -> Events<Lease> {
         let changed_only = Config::default().labels(&format!("{},!{}", self.of_cluster, names::RENEWAL));
         let leases = self.clone();
         events(&self.api, changed_only)

@@ -18,7 +18,7 @@ pub struct ClientZones {
 impl ClientZones {
     /// Combines the KafkaCluster's zone config with each zone's IP address ranges, which the operator read
     /// from the Kubernetes nodes.
-    pub fn new(wanted: &Zones, of_nodes: &RangesByZone) -> ClientZones {
+    pub(crate) fn new(wanted: &Zones, of_nodes: &RangesByZone) -> ClientZones {
         ClientZones {
             read_nearby: wanted.read_nearby,
             lead_near_producers: wanted.lead_near_producers,

@@ -10,7 +10,7 @@ use super::steps::Shift;
 /// The error for a partition with more replicas than there are available brokers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{wanted} brokers are needed but only {there} are available")]
-pub struct TooFew {
+pub(crate) struct TooFew {
     /// The replication factor.
     pub wanted: usize,
     /// Number of available brokers.

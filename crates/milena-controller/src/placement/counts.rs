@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 /// The replica and leader counts of each broker. A broker without an entry hosts nothing.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Load {
+pub(crate) struct Load {
     of: BTreeMap<i32, Share>,
     /// By follower and preferred leader.
     following: BTreeMap<(i32, i32), Following>,
@@ -27,7 +27,7 @@ impl Following {
 
 /// The replica and leader counts of one broker.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Share {
+pub(crate) struct Share {
     /// Number of partitions for which the broker is the preferred leader (the first replica).
     pub leaders: usize,
     /// Number of partitions for which the broker is a replica.
@@ -37,17 +37,17 @@ pub struct Share {
 impl Load {
     /// Returns a broker's replica and leader counts.
     #[must_use]
-    pub fn share(&self, broker: i32) -> Share {
+    pub(crate) fn share(&self, broker: i32) -> Share {
         self.of.get(&broker).copied().unwrap_or_default()
     }
 
     /// Returns the brokers that host at least one replica.
-    pub fn ids(&self) -> impl Iterator<Item = i32> {
+    pub(crate) fn ids(&self) -> impl Iterator<Item = i32> {
         self.of.keys().copied()
     }
 
     /// Adds a partition with these replicas to the counts.
-    pub fn add(&mut self, replicas: &[i32]) {
+    pub(crate) fn add(&mut self, replicas: &[i32]) {
         self.count_followers(replicas, 1);
         for (index, broker) in replicas.iter().enumerate() {
             let share = self.of.entry(*broker).or_default();
@@ -57,7 +57,7 @@ impl Load {
     }
 
     /// Removes a partition with these replicas from the counts.
-    pub fn remove(&mut self, replicas: &[i32]) {
+    pub(crate) fn remove(&mut self, replicas: &[i32]) {
         self.count_followers(replicas, -1);
         for (index, broker) in replicas.iter().enumerate() {
             let Some(share) = self.of.get_mut(broker) else { continue };

@@ -4,7 +4,7 @@ use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
 use crate::broker::{Broker, Brokers, Liveness};
-use crate::placement::{Availability, Load, Mobility, Model, Partition, TooFew};
+use crate::placement::{Availability, Load, Mobility, Model, Partition, assign::TooFew};
 
 fn brokers(count: i32, racks: Option<i32>) -> Brokers {
     let broker = |id: i32| Broker {

@@ -45,7 +45,7 @@ pub(crate) struct World {
 
 impl World {
     /// Creates a cluster with `brokers` live brokers.
-    pub fn new(brokers: i32) -> Self {
+    pub(crate) fn new(brokers: i32) -> Self {
         let mut world = Self {
             controller: Controller::new("demo"),
             chunks: BTreeMap::new(),
@@ -70,18 +70,18 @@ impl World {
         world
     }
 
-    pub fn set_cluster(&mut self, cluster: Option<Cluster>) {
+    pub(crate) fn set_cluster(&mut self, cluster: Option<Cluster>) {
         self.cluster = cluster.clone();
         self.controller.apply_cluster(cluster);
     }
 
-    pub fn set_broker(&mut self, id: i32, broker: Broker) {
+    pub(crate) fn set_broker(&mut self, id: i32, broker: Broker) {
         self.brokers.insert(id, broker.clone());
         self.controller.apply_broker(id, Some(broker));
     }
 
     /// Starts a broker on its disk with the next broker epoch. `clean` is whether it lost no data.
-    pub fn start(&mut self, id: i32, clean: bool) {
+    pub(crate) fn start(&mut self, id: i32, clean: bool) {
         let new = Generation { disk: 0xd15c_0000 + u32::try_from(id).unwrap(), unclean_starts: 0 };
         let known = self.brokers.get(&id).map(|broker| (broker.epoch, broker.generation));
         let (epoch, mut generation) = known.unwrap_or((0, new));
@@ -102,25 +102,25 @@ impl World {
         self.set_broker(id, broker);
     }
 
-    pub fn set_liveness(&mut self, id: i32, liveness: Liveness) {
+    pub(crate) fn set_liveness(&mut self, id: i32, liveness: Liveness) {
         let broker = self.brokers.get(&id).unwrap().clone();
         self.set_broker(id, Broker { liveness, ..broker });
     }
 
-    pub fn kill(&mut self, id: i32) {
+    pub(crate) fn kill(&mut self, id: i32) {
         self.set_liveness(id, Liveness::Dead);
     }
 
-    pub fn spec(partitions: i32) -> KafkaTopicSpec {
+    pub(crate) fn spec(partitions: i32) -> KafkaTopicSpec {
         let cluster = "demo".to_owned();
         KafkaTopicSpec { cluster, topic_name: None, partitions, replicas: Some(1), config: BTreeMap::new() }
     }
 
-    pub fn create(&mut self, name: &str, partitions: i32) {
+    pub(crate) fn create(&mut self, name: &str, partitions: i32) {
         self.create_with(name, Self::spec(partitions), None);
     }
 
-    pub fn create_with(&mut self, name: &str, spec: KafkaTopicSpec, adopt: Option<Uuid>) {
+    pub(crate) fn create_with(&mut self, name: &str, spec: KafkaTopicSpec, adopt: Option<Uuid>) {
         self.uids += 1;
         self.now += SignedDuration::from_secs(1);
         let mut topic = KafkaTopic::new(name, spec);
@@ -135,7 +135,7 @@ impl World {
         self.topics.insert(name.to_owned(), topic);
     }
 
-    pub fn change(&mut self, name: &str, change: impl FnOnce(&mut KafkaTopic)) {
+    pub(crate) fn change(&mut self, name: &str, change: impl FnOnce(&mut KafkaTopic)) {
         let topic = self.topics.get_mut(name).unwrap();
         change(topic);
         let version: u64 = topic.metadata.resource_version.as_deref().unwrap().parse().unwrap();
@@ -143,13 +143,13 @@ impl World {
         self.controller.apply_topic(Arc::new(topic.clone()));
     }
 
-    pub fn delete(&mut self, name: &str, how: Removal) {
+    pub(crate) fn delete(&mut self, name: &str, how: Removal) {
         self.topics.remove(name);
         self.controller.remove_topic(name, how);
     }
 
     /// Replaces the controller with a new one that lists all resources.
-    pub fn restart_controller(&mut self) {
+    pub(crate) fn restart_controller(&mut self) {
         self.controller = Controller::new("demo");
         self.controller.apply_cluster(self.cluster.clone());
         for (id, broker) in &self.brokers {
@@ -164,7 +164,7 @@ impl World {
     }
 
     /// Plans and writes until nothing is left to do.
-    pub fn settle(&mut self) {
+    pub(crate) fn settle(&mut self) {
         for _ in 0..ROUNDS {
             if self.step() {
                 return;
@@ -174,7 +174,7 @@ impl World {
     }
 
     /// Executes the controller's next planned writes. Returns true if there was nothing to do.
-    pub fn step(&mut self) -> bool {
+    pub(crate) fn step(&mut self) -> bool {
         let mut plan = self.controller.plan(self.now);
         while plan == Plan::default() && (self.report_empty_disks() || self.is_planning()) {
             plan = self.controller.plan(self.now);
@@ -189,12 +189,12 @@ impl World {
     }
 
     /// Returns whether the controller wants to continue planning reassignments at once.
-    pub fn is_planning(&self) -> bool {
+    pub(crate) fn is_planning(&self) -> bool {
         self.controller.planner.placer.planning_deadline().is_some_and(|deadline| deadline <= self.now)
     }
 
     /// Returns the controller's next deadline, apart from its periodic polls for disk usage and load.
-    pub fn next_deadline(&mut self) -> Option<Timestamp> {
+    pub(crate) fn next_deadline(&mut self) -> Option<Timestamp> {
         let placer = &mut self.controller.planner.placer;
         let pollers = (take(&mut placer.load_balancer), take(&mut placer.reassignments.usage));
         let deadline = self.controller.next_deadline();
@@ -240,7 +240,7 @@ impl World {
 
     /// Writes the KafkaPartitions objects that one call to `Controller::plan` returns, as the operator does.
     /// The write of the object with index `failing` fails with a conflict.
-    pub fn step_with_conflict(&mut self, failing: u32) {
+    pub(crate) fn step_with_conflict(&mut self, failing: u32) {
         let plan = self.controller.plan(self.now);
         assert!(plan.partitions.iter().any(|write| write.chunk == failing));
         for mut write in plan.partitions {
@@ -296,7 +296,7 @@ impl World {
 
     /// Stores a KafkaPartitions object as the API server would, and asserts that every state transition in it
     /// is legal.
-    pub fn store(&mut self, write: &ChunkWrite) {
+    pub(crate) fn store(&mut self, write: &ChunkWrite) {
         let old = self.chunks.get(&write.chunk).cloned();
         assert!(old.is_some() || write.create, "update of an object that does not exist");
         assert!(write.spec.partitions.len() <= MAX_PARTITIONS_PER_OBJECT);
@@ -341,25 +341,25 @@ impl World {
         members.all(|member| self.brokers[&member.broker].generation != member.generation)
     }
 
-    pub fn id(&self, name: &str) -> Uuid {
+    pub(crate) fn id(&self, name: &str) -> Uuid {
         self.topics[name].topic_id().unwrap()
     }
 
-    pub fn states(&self, name: &str) -> Vec<PartitionState> {
+    pub(crate) fn states(&self, name: &str) -> Vec<PartitionState> {
         self.controller.partitions(self.id(name)).into_iter().map(|(_, state)| state).collect()
     }
 
-    pub fn condition(&self, name: &str) -> Condition {
+    pub(crate) fn condition(&self, name: &str) -> Condition {
         self.topics[name].status.as_ref().unwrap().conditions[0].clone()
     }
 
-    pub fn reason(&self, name: &str) -> String {
+    pub(crate) fn reason(&self, name: &str) -> String {
         self.condition(name).reason
     }
 
     /// Returns the indexes of the KafkaPartitions objects that hold a topic's partitions. An object's index
     /// appears once for every [`RUN`] partitions that it holds, rounded up.
-    pub fn objects_of(&self, name: &str) -> Vec<u32> {
+    pub(crate) fn objects_of(&self, name: &str) -> Vec<u32> {
         let prefix = self.id(name).to_string();
         let has =
             |spec: &KafkaPartitionsSpec| spec.partitions.keys().filter(|k| k.starts_with(&prefix)).count();

@@ -26,7 +26,7 @@ const MECHANISMS: &[(&str, &str)] = &[
 const NO_CERTIFICATE_NEEDED: &[&str] = &["", "none", "requested"];
 
 /// A listener of the source brokers.
-pub struct BrokerListener<'a> {
+pub(crate) struct BrokerListener<'a> {
     pub listener: Listener<'a>,
     /// The advertised address.
     pub address: String,
@@ -37,7 +37,7 @@ pub struct BrokerListener<'a> {
 }
 
 /// Returns the client listeners that can be converted.
-pub fn read(file: Field<'_>) -> Vec<BrokerListener<'_>> {
+pub(crate) fn read(file: Field<'_>) -> Vec<BrokerListener<'_>> {
     let field = file.get("listeners");
     let port = file.get("port").number(1..=65_535).unwrap_or(KAFKA_PORT.into());
     let usual = format!("PLAINTEXT://{}:{port}", file.get("host.name").text().unwrap_or_default());

@@ -9,7 +9,7 @@ use crate::{
     tree::Field,
 };
 
-pub fn convert<'a>(conversion: &mut Conversion<'a>, file: Field<'a>) {
+pub(crate) fn convert<'a>(conversion: &mut Conversion<'a>, file: Field<'a>) {
     let aliases = list(file.get("clusters"));
     let mut flows: Vec<(&str, &str)> = Vec::new();
     for (name, enabled) in file.entries() {

@@ -32,7 +32,7 @@ const REPLICAS: &[&str] = &[
 const MAX_GUESSED_BROKERS: usize = 100;
 
 /// Converts the first `server.properties` file. The other files only contribute to the broker count.
-pub fn convert<'a>(conversion: &mut Conversion<'a>, files: &[Field<'a>]) {
+pub(crate) fn convert<'a>(conversion: &mut Conversion<'a>, files: &[Field<'a>]) {
     let Some((file, others)) = files.split_first().map(|(file, others)| (*file, others)) else { return };
     let cluster = conversion.target(DEFAULT_CLUSTER.to_owned(), None);
     let served = listeners::read(file);

@@ -26,7 +26,7 @@ const SYNTAX_HINTS: &[(&str, &str)] =
 const HELM_TEMPLATE: &str = "this is a template: convert the output of `helm template` instead";
 
 /// Parses `text`, which is `source` with normalized line ends, into resources. Flattens lists.
-pub fn objects(text: &str, source: &Text) -> Result<Vec<Node>, ParseError> {
+pub(crate) fn objects(text: &str, source: &Text) -> Result<Vec<Node>, ParseError> {
     let text: String = text.split_inclusive('\n').map(normalize_line).collect();
     let mut objects = Vec::new();
     for (lines_before, piece) in pieces(&text) {

@@ -14,7 +14,7 @@ use crate::{
 };
 
 /// Volume size to use if the input has none.
-pub const GUESSED_SIZE: &str = "10Gi";
+pub(crate) const GUESSED_SIZE: &str = "10Gi";
 const GUESSED_BROKERS: i64 = 3;
 const MAX_POOLS: usize = 16;
 /// Maximum length of a StatefulSet name, which consists of the cluster name and the pool name.
@@ -52,7 +52,7 @@ struct Group<'a> {
 }
 
 /// Builds the broker-related part of the KafkaCluster spec.
-pub fn convert(kafka: &Object<'_>, pools: &[&Object<'_>], cluster: &str) -> Value {
+pub(crate) fn convert(kafka: &Object<'_>, pools: &[&Object<'_>], cluster: &str) -> Value {
     let mut groups = groups(kafka, pools, cluster);
     if groups.is_empty() {
         let own = kafka.field.at("spec.kafka");
@@ -155,7 +155,7 @@ fn broker_template(own: Field<'_>, kafka: Field<'_>, cluster: &str) -> Value {
 
 /// Replaces the label selectors that mention Strimzi with a selector for `label`. Returns whether any
 /// selector was replaced.
-pub fn replace_strimzi_selectors(value: &mut Value, label: (&str, &str)) -> bool {
+pub(crate) fn replace_strimzi_selectors(value: &mut Value, label: (&str, &str)) -> bool {
     let mut found = false;
     match value {
         Value::Array(items) => {

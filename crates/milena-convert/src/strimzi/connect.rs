@@ -62,7 +62,11 @@ const POD_FIELDS: [&str; 7] = [
 ];
 
 /// Converts all KafkaConnects and KafkaConnectors.
-pub fn convert<'a>(conversion: &mut Conversion<'a>, connects: &[&Object<'a>], connectors: &[&Object<'a>]) {
+pub(crate) fn convert<'a>(
+    conversion: &mut Conversion<'a>,
+    connects: &[&Object<'a>],
+    connectors: &[&Object<'a>],
+) {
     for connect in connects {
         let converted = convert_connect(conversion, connect);
         conversion.objects.extend(converted);

@@ -24,7 +24,7 @@ const IDENTITY_KEYS: &[&str] = &[
 
 /// The annotations and allowed source ranges of all Kubernetes Services of one external listener.
 #[derive(Default)]
-pub struct Exposure<'a> {
+pub(crate) struct Exposure<'a> {
     /// The Service annotations. Milena gives the same annotations to every Service of a listener.
     pub annotations: BTreeMap<&'a str, &'a str>,
     pub source_ranges: Vec<&'a str>,
@@ -36,7 +36,7 @@ impl<'a> Exposure<'a> {
     ///
     /// # Errors
     /// The reason why the converted listener could be reachable from more networks than the original.
-    pub fn read(listener: Field<'a>, templates: &[Field<'a>]) -> Result<Exposure<'a>, &'static str> {
+    pub(crate) fn read(listener: Field<'a>, templates: &[Field<'a>]) -> Result<Exposure<'a>, &'static str> {
         let mut exposure = Exposure::default();
         let (config, overrides) = (listener.get("configuration"), listener.get("overrides"));
         // A route's annotations can restrict client addresses, too.

@@ -1,11 +1,11 @@
 //! Translates Strimzi's `groupsClaim`, which is a JsonPath query, into a path of claim names.
 
 /// The note for a query that [`convert`] cannot translate.
-pub const UNSUPPORTED: &str = "Milena does not evaluate JsonPath filters, wildcards or indexes: set groupsClaim to a path \
+pub(crate) const UNSUPPORTED: &str = "Milena does not evaluate JsonPath filters, wildcards or indexes: set groupsClaim to a path \
                                such as realm_access.roles. Until then, no allow or deny rule for a group applies on this listener";
 
 /// Returns the path, or `None` if the query does more than select one claim.
-pub fn convert(query: &str) -> Option<String> {
+pub(crate) fn convert(query: &str) -> Option<String> {
     let query = query.trim();
     // Selecting all items of a list yields the same groups as selecting the list.
     let query = [".[*]", "[*]", ".*"].iter().find_map(|all| query.strip_suffix(all)).unwrap_or(query);

@@ -17,7 +17,7 @@ use crate::{
 /// Node labels that Milena uses as the rack.
 const ZONE_LABELS: &[&str] = &["topology.kubernetes.io/zone", "failure-domain.beta.kubernetes.io/zone"];
 
-pub fn convert<'a>(
+pub(crate) fn convert<'a>(
     conversion: &mut Conversion<'a>,
     kafka: &Object<'a>,
     pools: &[&Object<'a>],

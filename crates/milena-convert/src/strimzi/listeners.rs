@@ -22,7 +22,7 @@ const NO_CLAIM_CHECK: &str =
     "Milena does not support custom claim checks, and dropping the check would accept more tokens";
 
 /// The Strimzi Kafka, its target KafkaCluster and the other inputs that converting its listeners needs.
-pub struct Context<'a, 'b> {
+pub(crate) struct Context<'a, 'b> {
     pub kafka: &'b Object<'a>,
     pub cluster: &'b Target<'a>,
     /// The `template` fields of the Kafka and its node pools.
@@ -33,7 +33,7 @@ pub struct Context<'a, 'b> {
 impl<'a> Context<'a, '_> {
     /// Returns the Strimzi listeners whose authentication Milena supports. The generated KafkaMirror can use
     /// any of them to connect to the Strimzi cluster, even a listener that the new KafkaCluster omits.
-    pub fn listeners(&mut self, all: Field<'a>) -> Vec<Listener<'a>> {
+    pub(crate) fn listeners(&mut self, all: Field<'a>) -> Vec<Listener<'a>> {
         if !all.is_list() {
             let given = FIXED.iter().filter(|(name, ..)| all.get(name).is_given());
             return given
@@ -248,7 +248,7 @@ fn custom_oauth(field: Field<'_>, tls: bool) -> Result<Value, &'static str> {
 
 /// Returns the Secret name and key of each trusted certificate in a Strimzi list. Each list item names a
 /// Secret, and either one key (`certificate`) or a key `pattern`.
-pub fn trusted_certificates<'a>(
+pub(crate) fn trusted_certificates<'a>(
     list: Field<'a>,
     namespace: Option<&str>,
     secrets: &Secrets<'a>,

@@ -10,7 +10,7 @@ use crate::{
     tree::Field,
 };
 
-pub fn convert<'a>(conversion: &mut Conversion<'a>, object: &Object<'a>) {
+pub(crate) fn convert<'a>(conversion: &mut Conversion<'a>, object: &Object<'a>) {
     let spec = object.field.get("spec");
     // Before Strimzi's API version `v1`, each entry of `spec.mirrors` names its source and target by an alias
     // from `spec.clusters`.

@@ -16,7 +16,7 @@ const HOST_PREFIX: &str = "milena-";
 ///
 /// # Errors
 /// Returns the reason why the listener must be left out.
-pub fn convert<'a>(
+pub(crate) fn convert<'a>(
     listener: Field<'a>,
     kind: &str,
     templates: &[Field<'a>],

@@ -13,11 +13,11 @@ use crate::{
 const STRIMZI_TOPICS: &[&str] = &["__strimzi", "strimzi.cruisecontrol."];
 
 /// Returns the topic's name in Kafka.
-pub fn topic_name<'a>(topic: &Object<'a>) -> &'a str {
+pub(crate) fn topic_name<'a>(topic: &Object<'a>) -> &'a str {
     topic.field.at("spec.topicName").text().unwrap_or(topic.name)
 }
 
-pub fn convert(topic: &Object<'_>, cluster: &Target<'_>) -> Option<Value> {
+pub(crate) fn convert(topic: &Object<'_>, cluster: &Target<'_>) -> Option<Value> {
     let (field, spec, name) = (topic.field, topic.field.get("spec"), topic_name(topic));
     if let Err(error) = names::check_topic_name(name) {
         return field.reject(error.to_string());

@@ -27,17 +27,21 @@ const OPERATIONS: &[&str] = &[
 ];
 
 /// Returns the user's authentication type.
-pub fn login(user: &Object<'_>) -> Option<&'static str> {
+pub(crate) fn login(user: &Object<'_>) -> Option<&'static str> {
     user.field.at("spec.authentication.type").one_of(AUTHENTICATION_TYPES)
 }
 
 /// Returns the user's principal name in Kafka.
-pub fn user_name(user: &Object<'_>) -> String {
+pub(crate) fn user_name(user: &Object<'_>) -> String {
     let before = if matches!(login(user), Some("tls" | "tls-external")) { "CN=" } else { "" };
     format!("{before}{}", user.name)
 }
 
-pub fn convert<'a>(user: &Object<'a>, cluster: &Target<'a>, secrets: &mut Secrets<'a>) -> Option<Value> {
+pub(crate) fn convert<'a>(
+    user: &Object<'a>,
+    cluster: &Target<'a>,
+    secrets: &mut Secrets<'a>,
+) -> Option<Value> {
     let (spec, login) = (user.field.get("spec"), login(user));
     if login.is_none() && spec.get("authentication").is_given() {
         return user
@@ -147,7 +151,7 @@ fn rule(field: Field<'_>, is_denial: bool) -> Result<Value, String> {
 }
 
 /// Converts a user's quotas or the default quotas.
-pub fn quotas(field: Field<'_>) -> Value {
+pub(crate) fn quotas(field: Field<'_>) -> Value {
     let share = |name: &str| {
         let number = field
             .get(name)

@@ -57,7 +57,7 @@ impl Origin {
 
 impl RecoveredLog {
     /// Returns the origin if it was deposed. Groups may then have consumed new records for any length of time.
-    pub fn deposed_origin(&self, image: &ClusterImage) -> Option<Origin> {
+    pub(crate) fn deposed_origin(&self, image: &ClusterImage) -> Option<Origin> {
         let state = image.topic_by_id(self.topic_id)?.partition(self.partition)?;
         self.origin?.if_deposed(self.leader_epoch, state)
     }

@@ -21,7 +21,7 @@ use super::unavailable;
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(7);
 
 /// Sends a request for one share partition to `broker`.
-pub async fn send_request(
+pub(crate) async fn send_request(
     peers: &Peers,
     broker: i32,
     key: &SharePartitionKey,

@@ -181,7 +181,7 @@ impl<R> Group<R> {
 
     /// Returns the group's state.
     #[must_use]
-    pub fn state(&self) -> State {
+    pub(crate) fn state(&self) -> State {
         self.state
     }
 
@@ -193,7 +193,7 @@ impl<R> Group<R> {
 
     /// Returns whether the group is in state `Empty`.
     #[must_use]
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.state == State::Empty
     }
 

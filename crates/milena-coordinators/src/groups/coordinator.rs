@@ -381,7 +381,7 @@ impl<R> Coordinator<R> {
 
     /// Returns the number of groups.
     #[must_use]
-    pub fn group_count(&self) -> usize {
+    pub(crate) fn group_count(&self) -> usize {
         self.groups.len()
     }
 

@@ -21,7 +21,7 @@ pub enum AcknowledgeType {
 
 impl AcknowledgeType {
     /// All types, indexed by wire value.
-    pub const ALL: [Self; 5] = [Self::Gap, Self::Accept, Self::Release, Self::Reject, Self::Renew];
+    pub(crate) const ALL: [Self; 5] = [Self::Gap, Self::Accept, Self::Release, Self::Reject, Self::Renew];
 }
 
 /// An error that rejects all acknowledgements of a request for a partition. The messages follow Kafka's.

@@ -65,7 +65,8 @@ impl<R> Coordinator<R> {
     /// Returns a transactional id whose commit was decided before `before_ms` but whose commit markers are
     /// not all written.
     #[must_use]
-    pub fn slow_commit(&self, before_ms: i64) -> Option<Arc<str>> {
+    #[cfg(test)]
+    pub(crate) fn slow_commit(&self, before_ms: i64) -> Option<Arc<str>> {
         let before_ms = self.wall_clock_ms(before_ms);
         self.committing().find(|(_, slot)| slot.now.updated_ms < before_ms).map(|(id, _)| id.clone())
     }

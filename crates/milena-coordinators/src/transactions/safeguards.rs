@@ -23,7 +23,13 @@ pub(super) struct Safeguards {
 
 impl Safeguards {
     /// Follows a change from the state `now` to `next`, and assigns the coordinator epoch if that is a decision.
-    pub fn advance(&mut self, now: State, next: &mut Transaction, leader_epoch: i32, shares_epochs: bool) {
+    pub(crate) fn advance(
+        &mut self,
+        now: State,
+        next: &mut Transaction,
+        leader_epoch: i32,
+        shares_epochs: bool,
+    ) {
         if now == next.state {
             return;
         }

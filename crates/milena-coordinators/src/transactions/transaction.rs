@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::Error;
 
 /// The highest epoch that a producer receives. The epoch above it is reserved for fencing.
-pub const LAST_EPOCH: i16 = i16::MAX - 1;
+pub(crate) const LAST_EPOCH: i16 = i16::MAX - 1;
 /// The timeout value that means no limit, also in `__transaction_state`.
 pub(crate) const NO_TIMEOUT: i32 = i32::MAX;
 /// The sentinel for no epoch or no producer id.

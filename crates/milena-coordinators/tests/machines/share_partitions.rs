@@ -10,7 +10,7 @@ use milena_coordinators::{
     share_state::{State, StateBatch, Summary},
 };
 
-pub const LIMITS: Limits = Limits {
+pub(crate) const LIMITS: Limits = Limits {
     lock_ms: 100,
     max_deliveries: 5,
     max_in_flight: 2_000,
@@ -64,7 +64,7 @@ impl Scenario {
 
 /// Returns the whole batches that a broker would read for this offset range. If no batch overlaps the range,
 /// returns the next batch after it.
-pub fn read<'a>(log: &'a [LogBatch], offsets: &Range<i64>) -> &'a [LogBatch] {
+pub(crate) fn read<'a>(log: &'a [LogBatch], offsets: &Range<i64>) -> &'a [LogBatch] {
     let rest = &log[log.partition_point(|batch| batch.offsets.end <= offsets.start)..];
     let count = rest.partition_point(|batch| batch.offsets.end < offsets.end) + 1;
     &rest[..count.min(rest.len())]

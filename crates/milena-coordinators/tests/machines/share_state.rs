@@ -18,12 +18,12 @@ const CONFIG: Config = Config {
     cold_snapshot_interval_ms: 100,
 };
 
-pub fn key(partition: i32) -> SharePartitionKey {
+pub(crate) fn key(partition: i32) -> SharePartitionKey {
     SharePartitionKey { group_id: "g".into(), topic_id: Uuid::from_u128(7), partition }
 }
 
 /// A coordinator whose writes are committed when the test says so.
-pub struct TestCoordinator {
+pub(crate) struct TestCoordinator {
     coordinator: Coordinator<u64>,
     log: Vec<LogRecord>,
     pub log_start: usize,
@@ -33,7 +33,7 @@ pub struct TestCoordinator {
 }
 
 impl TestCoordinator {
-    pub fn new() -> TestCoordinator {
+    pub(crate) fn new() -> TestCoordinator {
         let coordinator =
             Coordinator::start(Replay::default(), Arc::new(CONFIG), 0, 0, &mut Effects::default());
         TestCoordinator {
@@ -57,11 +57,11 @@ impl TestCoordinator {
         }
     }
 
-    pub fn send(&mut self, key: &SharePartitionKey, request: &Request, token: u64) {
+    pub(crate) fn send(&mut self, key: &SharePartitionKey, request: &Request, token: u64) {
         self.act(|coordinator, now_ms, effects| coordinator.handle(key, request, token, now_ms, effects));
     }
 
-    pub fn commit(&mut self) {
+    pub(crate) fn commit(&mut self) {
         for write in std::mem::take(&mut self.uncommitted) {
             let offset = self.log.len().try_into().unwrap();
             self.log.extend(write.records);
@@ -69,14 +69,14 @@ impl TestCoordinator {
         }
     }
 
-    pub fn pass(&mut self, ms: i64) {
+    pub(crate) fn pass(&mut self, ms: i64) {
         self.now_ms += ms;
         self.act(Machine::tick);
     }
 
     /// Simulates a move of the coordinator to another broker, which replays the log. The first `kept`
     /// uncommitted writes survive the move, and the others are lost.
-    pub fn move_away(&mut self, kept: usize) {
+    pub(crate) fn move_away(&mut self, kept: usize) {
         self.log.extend(self.uncommitted.drain(..).take(kept).flat_map(|write| write.records));
         let mut replay = Replay::default();
         for (offset, record) in self.log.iter().enumerate().skip(self.log_start) {
@@ -86,7 +86,7 @@ impl TestCoordinator {
             Coordinator::start(replay, Arc::new(CONFIG), 0, self.now_ms, &mut Effects::default());
     }
 
-    pub fn call(&mut self, key: &SharePartitionKey, request: &Request) -> Response {
+    pub(crate) fn call(&mut self, key: &SharePartitionKey, request: &Request) -> Response {
         self.send(key, request, u64::MAX);
         self.commit();
         self.replies.pop().unwrap().1

@@ -1,7 +1,7 @@
 //! A coordinator with an in-memory log whose writes can be delayed, failed, and replayed by another
 //! coordinator.
 
-pub mod classic_consumer;
+pub(crate) mod classic_consumer;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -12,17 +12,17 @@ use milena_coordinators::{InTransaction, LogRecord, Replay as _, Write};
 use uuid::Uuid;
 
 /// Returns Kafka's defaults without the assignment interval, so that every change reassigns immediately.
-pub fn eager() -> Config {
+pub(crate) fn eager() -> Config {
     let mut config = Config::default();
     config.consumer_timeouts.assignment_interval_ms = 0;
     config
 }
 
 /// A record and the transaction that it belongs to or ends.
-pub type Logged = (LogRecord, Option<InTransaction>);
+pub(crate) type Logged = (LogRecord, Option<InTransaction>);
 
 /// A coordinator, its log, and its pending writes.
-pub struct World<R> {
+pub(crate) struct World<R> {
     pub config: Arc<Config>,
     pub coordinator: Coordinator<R>,
     pub log: Vec<Logged>,
@@ -36,7 +36,7 @@ pub struct World<R> {
 }
 
 impl<R> World<R> {
-    pub fn new(config: Config) -> Self {
+    pub(crate) fn new(config: Config) -> Self {
         let config = Arc::new(config);
         let coordinator = Replay::default().finish(config.clone(), 0, &mut Effects::default());
         Self {
@@ -52,7 +52,10 @@ impl<R> World<R> {
     }
 
     /// Runs `action` on the coordinator and collects its effects.
-    pub fn act<T>(&mut self, action: impl FnOnce(&mut Coordinator<R>, i64, &mut Effects<R>) -> T) -> T {
+    pub(crate) fn act<T>(
+        &mut self,
+        action: impl FnOnce(&mut Coordinator<R>, i64, &mut Effects<R>) -> T,
+    ) -> T {
         let mut effects = Effects::default();
         let result = action(&mut self.coordinator, self.now_ms, &mut effects);
         self.take(effects);
@@ -73,7 +76,7 @@ impl<R> World<R> {
     }
 
     /// Commits the oldest pending write.
-    pub fn written(&mut self) {
+    pub(crate) fn written(&mut self) {
         let write = self.writes.pop_front().expect("a pending write");
         let base_offset = i64::try_from(self.log.len()).unwrap();
         self.append(write.records, write.transaction);
@@ -85,7 +88,7 @@ impl<R> World<R> {
     }
 
     /// Runs the oldest background work, even if a former coordinator requested it.
-    pub fn work_done(&mut self) {
+    pub(crate) fn work_done(&mut self) {
         if let Some(work) = self.work.pop_front() {
             let done = work.run();
             self.act(|coordinator, now_ms, effects| coordinator.work_done(done, now_ms, effects));
@@ -94,19 +97,19 @@ impl<R> World<R> {
 
     /// Simulates a failed write: only the first `writes_kept` pending writes reach the log, and the
     /// coordinator is reloaded from it.
-    pub fn refuse_write(&mut self, writes_kept: usize) {
+    pub(crate) fn refuse_write(&mut self, writes_kept: usize) {
         self.reload(writes_kept, Error::CoordinatorNotAvailable);
     }
 
     /// Commits all pending writes.
-    pub fn settle(&mut self) {
+    pub(crate) fn settle(&mut self) {
         while !self.writes.is_empty() {
             self.written();
         }
     }
 
     /// Advances time, ticking at each deadline on the way.
-    pub fn advance_to(&mut self, now_ms: i64) {
+    pub(crate) fn advance_to(&mut self, now_ms: i64) {
         while self.coordinator.next_deadline() <= now_ms {
             self.now_ms = self.now_ms.max(self.coordinator.next_deadline());
             self.act(|coordinator, now_ms, effects| coordinator.tick(now_ms, effects));
@@ -116,7 +119,7 @@ impl<R> World<R> {
 
     /// Moves the coordinator: pending requests fail, the first `writes_kept` pending writes reach the log,
     /// and a new coordinator loads the log.
-    pub fn move_coordinator(&mut self, writes_kept: usize) {
+    pub(crate) fn move_coordinator(&mut self, writes_kept: usize) {
         self.reload(writes_kept, Error::NotCoordinator);
     }
 
@@ -132,7 +135,7 @@ impl<R> World<R> {
     }
 }
 
-pub fn replay(log: &[Logged]) -> Replay {
+pub(crate) fn replay(log: &[Logged]) -> Replay {
     let mut replay = Replay::default();
     for (offset, (record, transaction)) in (0_i64..).zip(log) {
         let (key, value) = (&record.key, record.value.as_deref());
@@ -152,11 +155,11 @@ pub fn replay(log: &[Logged]) -> Replay {
 
 /// The topics of a cluster: their names and how many partitions each has.
 #[derive(Debug, Clone, Default)]
-pub struct TopicList(pub BTreeMap<String, i32>);
+pub(crate) struct TopicList(pub BTreeMap<String, i32>);
 
 impl TopicList {
     /// Returns a topic id that encodes the topic name.
-    pub fn id(name: &str) -> Uuid {
+    pub(crate) fn id(name: &str) -> Uuid {
         let mut bytes = [0; 16];
         bytes[..name.len()].copy_from_slice(name.as_bytes());
         Uuid::from_bytes(bytes)

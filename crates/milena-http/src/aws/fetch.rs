@@ -64,7 +64,10 @@ struct StsError {
 }
 
 /// Returns the source's credentials and their expiration.
-pub async fn with_retries(http: &CloudClient, source: &Source) -> Result<(AwsCredential, Option<Timestamp>)> {
+pub(crate) async fn with_retries(
+    http: &CloudClient,
+    source: &Source,
+) -> Result<(AwsCredential, Option<Timestamp>)> {
     let (started, mut delays) = (Instant::now(), BACKOFF.build());
     let error = loop {
         let error = match timeout(ATTEMPT_TIMEOUT, fetch(http, source)).await {

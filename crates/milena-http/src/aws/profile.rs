@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use milena_text::Text;
 
 /// Returns the profile's properties, or `None` if neither file has it. The credentials file takes precedence.
-pub fn find(
+pub(crate) fn find(
     name: &str,
     config: &Text,
     credentials: &Text,

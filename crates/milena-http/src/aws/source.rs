@@ -7,14 +7,14 @@ use hyper::Uri;
 use super::profile;
 
 /// The environment variables that are not empty, by uppercase name.
-pub type Variables = BTreeMap<String, String>;
+pub(crate) type Variables = BTreeMap<String, String>;
 
 /// The hosts, besides loopback addresses, that may serve container credentials without TLS.
 const CONTAINER_HOSTS: [&str; 4] = ["localhost", "169.254.170.2", "169.254.170.23", "fd00:ec2::23"];
 const EXPORT_ADVICE: &str = "run `eval \"$(aws configure export-credentials --format env)\"` first";
 
 #[cfg_attr(test, derive(Debug))]
-pub enum Source {
+pub(crate) enum Source {
     Keys { id: String, secret: String, token: Option<String> },
     WebIdentity { endpoint: String, role: String, session: String, token_file: String },
     Container { url: String, token_file: Option<String>, token: Option<String> },
@@ -24,7 +24,7 @@ pub enum Source {
 impl Source {
     /// Returns the first configured source, in the order of the SDKs for Go and Java. An incomplete configuration
     /// is an error, because the next source would be another identity.
-    pub fn select(
+    pub(crate) fn select(
         variables: &Variables,
         region: &str,
         read: impl Fn(&str) -> Option<milena_text::Text>,

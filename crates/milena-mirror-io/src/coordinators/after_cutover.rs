@@ -34,7 +34,7 @@ const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(5);
 const FENCING_TIMEOUT_MS: i32 = 60_000;
 
 /// Builds the request that fences the producer of a transactional id at the source.
-pub fn fencing_request(id: &str, here: &Transaction) -> InitProducerIdRequest {
+pub(crate) fn fencing_request(id: &str, here: &Transaction) -> InitProducerIdRequest {
     InitProducerIdRequest::default()
         .with_transactional_id(Some(text(id).into()))
         .with_transaction_timeout_ms(here.timeout_ms.min(FENCING_TIMEOUT_MS))
@@ -43,7 +43,11 @@ pub fn fencing_request(id: &str, here: &Transaction) -> InitProducerIdRequest {
 impl CoordinatorLink {
     /// Fences the producer of a carried transaction at the source, unless a failback needs the transaction
     /// there. If the source commits it first, commits it here too. Returns once either cluster has ended it.
-    pub fn watch_carried(self: Arc<Self>, id: Arc<str>, carried: Transaction) -> BoxFuture<'static, ()> {
+    pub(crate) fn watch_carried(
+        self: Arc<Self>,
+        id: Arc<str>,
+        carried: Transaction,
+    ) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             while self.check_carried(&id, &carried).await != Ok(true) {
                 sleep(WATCH_INTERVAL).await;
@@ -88,7 +92,10 @@ impl CoordinatorLink {
     }
 
     /// Works like [`Self::transaction_at_source`], but also after the cutover.
-    pub async fn transaction_after_cutover(&self, id: &str) -> Result<Option<SourceTransaction>, NotProxied> {
+    pub(crate) async fn transaction_after_cutover(
+        &self,
+        id: &str,
+    ) -> Result<Option<SourceTransaction>, NotProxied> {
         let described = timeout(DESCRIBE_TIMEOUT, self.describe_at_source(id)).await;
         described.map_err(|_| UNAVAILABLE)?.map_err(|error| unreadable(id, &error))
     }

@@ -48,7 +48,7 @@ use super::{
 };
 use crate::topics::logs::Log;
 
-pub fn unreadable(id: &str, error: &milena_admin::Error) -> NotProxied {
+pub(crate) fn unreadable(id: &str, error: &milena_admin::Error) -> NotProxied {
     debug!(id, %error, "cannot look up a transaction at the source");
     UNAVAILABLE
 }
@@ -62,7 +62,7 @@ impl CoordinatorLink {
     /// Stores an anchor if the producer's transaction, together with the partitions in `request`, has a local
     /// topic. Call this after adding the other partitions of `request`, and before adding its local partitions.
     /// `has_local_offsets` is true if the transaction commits group offsets that only this cluster stores.
-    pub fn anchor<'a>(
+    pub(crate) fn anchor<'a>(
         &'a self,
         request: &'a Add,
         has_local_offsets: bool,
@@ -167,7 +167,10 @@ impl CoordinatorLink {
 
     /// Fails with a retriable error unless `request` belongs to the transaction that is open here, if any. A
     /// producer that ended that transaction at the source begins its next transaction with the same request.
-    pub fn check_same_transaction<'a>(&'a self, request: &'a Add) -> BoxFuture<'a, Result<(), NotProxied>> {
+    pub(crate) fn check_same_transaction<'a>(
+        &'a self,
+        request: &'a Add,
+    ) -> BoxFuture<'a, Result<(), NotProxied>> {
         Box::pin(async move {
             let here = self.look_up(&request.id).await?.filter(|here| here.producer == request.producer);
             let Some(here) = here else { return Ok(()) };
@@ -189,7 +192,7 @@ impl CoordinatorLink {
 
     /// Fails with a retriable error if the transaction has a blank anchor, and the source shows that its
     /// producer may have committed it there. The producer then means to abort a later transaction.
-    pub fn check_abort<'a>(
+    pub(crate) fn check_abort<'a>(
         &'a self,
         id: &'a str,
         here: &'a Transaction,
@@ -242,7 +245,7 @@ impl CoordinatorLink {
     /// Commits or aborts the local part of a transaction that spans both clusters, if the source has ended
     /// its part. Returns `Ok` if there is nothing to do: the transaction has no anchor or is still open at
     /// the source. Otherwise returns a retriable error, even after ending the transaction.
-    pub fn follow_anchor<'a>(&'a self, id: &'a str) -> BoxFuture<'a, Result<(), NotProxied>> {
+    pub(crate) fn follow_anchor<'a>(&'a self, id: &'a str) -> BoxFuture<'a, Result<(), NotProxied>> {
         Box::pin(async move {
             let anchored = self.look_up(id).await?.filter(|here| here.anchor.is_some() && !here.is_in_doubt);
             let Some(before) = anchored else { return Ok(()) };
@@ -283,7 +286,7 @@ impl CoordinatorLink {
     }
 
     /// Calls [`Self::follow_anchor`] for all these ids, and returns the first id for which it failed.
-    pub async fn follow_anchors(&self, ids: Vec<Arc<str>>) -> Option<Arc<str>> {
+    pub(crate) async fn follow_anchors(&self, ids: Vec<Arc<str>>) -> Option<Arc<str>> {
         let attempts: Vec<_> = ids.iter().map(|id| self.follow_anchor(id)).collect();
         let failed = join_all(attempts).await.iter().position(Result::is_err)?;
         ids.get(failed).cloned()
@@ -292,7 +295,7 @@ impl CoordinatorLink {
     /// Prepares for proxying InitProducerId to the source cluster. That request could erase the source's
     /// record of how a transaction ended, so a transaction that spans both clusters is resolved first.
     /// `caller` is the producer id and epoch in the request, if any.
-    pub async fn prepare_init(
+    pub(crate) async fn prepare_init(
         &self,
         lock: &EndingLock<'_>,
         id: &str,
@@ -322,12 +325,12 @@ impl CoordinatorLink {
     }
 
     /// Returns the sorted ids of this broker's anchored transactions that match `filter`.
-    pub fn anchored_ids(&self, filter: impl Fn(&Transaction) -> bool) -> Vec<Arc<str>> {
+    pub(crate) fn anchored_ids(&self, filter: impl Fn(&Transaction) -> bool) -> Vec<Arc<str>> {
         self.anchored_transactions(filter).into_keys().collect()
     }
 
     /// Returns this broker's anchored transactions that match `filter`, by transactional id.
-    pub fn anchored_transactions(
+    pub(crate) fn anchored_transactions(
         &self,
         filter: impl Fn(&Transaction) -> bool,
     ) -> BTreeMap<Arc<str>, Transaction> {
@@ -343,7 +346,11 @@ impl CoordinatorLink {
 
     /// Returns the outcome at the source cluster of the local transaction `here`, using the anchor that
     /// identifies it there. The outcome is unknown if the transaction has no usable anchor.
-    pub async fn anchored_outcome(&self, id: &str, here: &Transaction) -> Result<SourceOutcome, NotProxied> {
+    pub(crate) async fn anchored_outcome(
+        &self,
+        id: &str,
+        here: &Transaction,
+    ) -> Result<SourceOutcome, NotProxied> {
         let Some(anchor) = here.usable_anchor() else { return Ok(SourceOutcome::Unknown) };
         let there = self.transaction_at_source(id).await?;
         self.find_outcome(id, here.producer, anchor, there).await
@@ -351,7 +358,7 @@ impl CoordinatorLink {
 
     /// Returns the outcome of the transaction that `anchor` identifies. `there` is the source's description
     /// of the transactional id. If it does not show the outcome, this reads the source's log.
-    pub fn find_outcome<'a>(
+    pub(crate) fn find_outcome<'a>(
         &'a self,
         id: &'a str,
         producer: Producer,

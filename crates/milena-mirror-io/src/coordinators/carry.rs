@@ -91,7 +91,7 @@ struct Snapshot {
 
 /// Returns the task that lets open transactions continue across a cutover. It runs until it is dropped. Call
 /// [`super::follow`] for the mirror first.
-pub fn carry_transactions(
+pub(crate) fn carry_transactions(
     relay: &CoordinatorProxy,
     mirror: &Arc<Mirror>,
 ) -> impl Future<Output = ()> + use<> {

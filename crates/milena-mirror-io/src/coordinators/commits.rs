@@ -27,12 +27,12 @@ use super::{
 };
 
 /// The version of EndTxn that raises the producer epoch (KIP-890).
-pub const END_WITH_NEW_EPOCH: i16 = 5;
+pub(crate) const END_WITH_NEW_EPOCH: i16 = 5;
 
 /// An exclusive lock that a task holds while it commits or aborts the transaction of a transactional id.
 /// Without the lock, a retried commit could reach the source after the producer has begun its next
 /// transaction.
-pub struct EndingLock<'a> {
+pub(crate) struct EndingLock<'a> {
     link: &'a CoordinatorLink,
     id: &'a str,
 }
@@ -43,20 +43,24 @@ impl Drop for EndingLock<'_> {
     }
 }
 
-pub fn commit_request(id: &str, producer: Producer, generation: Generation) -> End {
+pub(crate) fn commit_request(id: &str, producer: Producer, generation: Generation) -> End {
     End { id: id.to_owned(), producer, is_commit: true, generation, new_id: new_producer_id() }
 }
 
 impl CoordinatorLink {
     /// Takes the exclusive lock on ending the transaction of a transactional id. Fails with a retriable error
     /// while another task holds it.
-    pub fn lock_ending<'a>(&'a self, id: &'a str) -> Result<EndingLock<'a>, NotProxied> {
+    pub(crate) fn lock_ending<'a>(&'a self, id: &'a str) -> Result<EndingLock<'a>, NotProxied> {
         let is_free = self.ending.lock().insert(id.to_owned());
         is_free.then(|| EndingLock { link: self, id }).ok_or(ResponseError::ConcurrentTransactions.into())
     }
 
     /// Commits an open transaction in both clusters. Returns the producer's next epoch, if the source gave it one.
-    pub async fn commit(&self, lock: &EndingLock<'_>, request: &End) -> Result<Option<Producer>, NotProxied> {
+    pub(crate) async fn commit(
+        &self,
+        lock: &EndingLock<'_>,
+        request: &End,
+    ) -> Result<Option<Producer>, NotProxied> {
         self.change(
             lock.id,
             Box::new(|here, token, now_ms, effects| here.begin_commit(request, token, now_ms, effects)),
@@ -85,7 +89,7 @@ impl CoordinatorLink {
     }
 
     /// Completes an earlier commit of this transactional id if the commit's outcome at the source is unknown.
-    pub async fn resolve_commit(&self, lock: &EndingLock<'_>) -> Result<(), NotProxied> {
+    pub(crate) async fn resolve_commit(&self, lock: &EndingLock<'_>) -> Result<(), NotProxied> {
         // If the transaction's outcome is already decided, return without waiting for its markers to be
         // written. Writing them may depend on the request that the caller is about to proxy.
         if self.look_up(lock.id).await?.is_some_and(|here| here.state.is_ending()) {
@@ -155,7 +159,7 @@ impl CoordinatorLink {
     }
 
     /// Aborts the open transaction in this cluster only, and fences its producer.
-    pub async fn abort_here(&self, lock: &EndingLock<'_>) -> Result<(), NotProxied> {
+    pub(crate) async fn abort_here(&self, lock: &EndingLock<'_>) -> Result<(), NotProxied> {
         let (id, transactions) = (Arc::from(lock.id), &self.relay.coordinators.transactions);
         Ok(transactions.with(lock.id, |here, now_ms, effects| here.abort(&id, now_ms, effects)).await?)
     }
@@ -163,7 +167,7 @@ impl CoordinatorLink {
     /// Aborts a transaction at the source, unless it has already ended there. Call this only after the
     /// producer has asked to end the transaction. The abort may leave the producer epoch unchanged, so it
     /// would not fence the in-flight records of a producer that is still writing.
-    pub async fn abort_at_source(
+    pub(crate) async fn abort_at_source(
         &self,
         lock: &EndingLock<'_>,
         producer: Producer,
@@ -179,7 +183,7 @@ impl CoordinatorLink {
     /// forced cutover, which did not wait for the source, the transaction is committed in this cluster
     /// without asking the source. That is safe because the producer requested the commit, and all its
     /// acknowledged records are here.
-    pub async fn recover_commit(&self, id: &str) -> Result<(), NotProxied> {
+    pub(crate) async fn recover_commit(&self, id: &str) -> Result<(), NotProxied> {
         let lock = self.lock_ending(id)?;
         if self.stage().accepts_source_state() {
             return self.resolve_commit(&lock).await;
@@ -203,7 +207,7 @@ impl CoordinatorLink {
     /// That happens if it timed out at the source, or if a client that is connected to the source committed
     /// it or fenced its producer. `before` is the local transaction as it was before the source's state was
     /// queried.
-    pub async fn follow_outcome(
+    pub(crate) async fn follow_outcome(
         &self,
         id: &str,
         before: &Transaction,

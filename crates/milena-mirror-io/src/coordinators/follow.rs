@@ -49,14 +49,14 @@ const NAMED_GROUPS: usize = 10;
 
 /// Why a step of syncing the coordinators with the source has not completed.
 #[derive(Debug)]
-pub struct Unfinished {
+pub(crate) struct Unfinished {
     pub reason: String,
     /// Whether the failure persists until a user intervenes.
     pub needs_user_action: bool,
 }
 
 impl Unfinished {
-    pub fn because(reason: impl Into<String>) -> Unfinished {
+    pub(crate) fn because(reason: impl Into<String>) -> Unfinished {
         Unfinished { reason: reason.into(), needs_user_action: false }
     }
 }
@@ -92,7 +92,7 @@ struct Follower {
 }
 
 /// Returns the task that syncs groups and transactional ids. It runs until it is dropped.
-pub fn follow(relay: Arc<CoordinatorProxy>, mirror: Arc<Mirror>) -> impl Future<Output = ()> {
+pub(crate) fn follow(relay: Arc<CoordinatorProxy>, mirror: Arc<Mirror>) -> impl Future<Output = ()> {
     mirror.expect_part(PART);
     let mut plans = mirror.plan_changes();
     let mut follower = Follower {

@@ -32,7 +32,7 @@ use crate::topics::requests::is_transient;
 const GROUPS_AT_A_TIME: usize = 200;
 
 /// The mirrored groups that this broker coordinates.
-pub struct Groups {
+pub(crate) struct Groups {
     /// Groups by their coordinator at the source.
     pub by_broker: BTreeMap<i32, Vec<Group>>,
     /// The source's share groups, which have no committed offsets.
@@ -43,7 +43,7 @@ pub struct Groups {
 
 /// A group's local state, read before the request to the source.
 #[derive(Default)]
-pub struct Group {
+pub(crate) struct Group {
     pub id: String,
     /// The committed offsets of mirrored topics.
     pub offsets: LocalOffsets,
@@ -55,7 +55,7 @@ pub struct Group {
 }
 
 /// A member of a group at the source.
-pub struct Member {
+pub(crate) struct Member {
     pub id: String,
     /// Whether the member joined the source's group through this cluster's proxy, rather than directly.
     pub is_proxied: bool,
@@ -64,7 +64,7 @@ pub struct Member {
 
 /// The group protocol of a member.
 #[derive(Clone, Copy)]
-pub enum Protocol {
+pub(crate) enum Protocol {
     Classic,
     Consumer,
     Streams,
@@ -72,7 +72,7 @@ pub enum Protocol {
 
 /// Stores the error of `next` in `kept`, unless `kept` already has an error. An error that needs user action
 /// replaces an error that does not.
-pub fn keep_first_error(kept: &mut Result<(), Unfinished>, next: Result<(), Unfinished>) {
+pub(crate) fn keep_first_error(kept: &mut Result<(), Unfinished>, next: Result<(), Unfinished>) {
     if let Err(next) = next
         && kept.as_ref().err().is_none_or(|kept| next.needs_user_action && !kept.needs_user_action)
     {
@@ -84,7 +84,7 @@ impl CoordinatorLink {
     /// Finds the mirrored groups in this cluster and in the source cluster. The source may omit idle groups
     /// from ListGroups. Its coordinators are therefore also asked about each group that exists locally, that
     /// the source listed earlier, or that `spec.groups` names without a wildcard.
-    pub async fn locate_groups(&self) -> Result<Groups, Unfinished> {
+    pub(crate) async fn locate_groups(&self) -> Result<Groups, Unfinished> {
         let plan = self.mirror.plan();
         let mut found = Groups { by_broker: BTreeMap::new(), shares: BTreeMap::new(), complete: Ok(()) };
         if plan.groups.is_empty() {
@@ -198,13 +198,13 @@ impl CoordinatorLink {
         groups
     }
 
-    pub async fn connect(&self, broker: i32) -> milena_admin::Result<Connection> {
+    pub(crate) async fn connect(&self, broker: i32) -> milena_admin::Result<Connection> {
         self.mirror.source().await?.broker(broker).await
     }
 
     /// Returns the source's offsets in mirrored topics, for each group whose request succeeds. Failures go to
     /// `outcome`.
-    pub async fn fetch_offsets<'a>(
+    pub(crate) async fn fetch_offsets<'a>(
         &self,
         groups: &'a Groups,
         stable: bool,
@@ -264,7 +264,7 @@ impl CoordinatorLink {
     /// During cutover, `follower` is `None` and all offsets are copied unchanged. An offset that is still
     /// pending in an open transaction then makes this call fail, unless that transaction is allowed to stay
     /// open across the cutover.
-    pub async fn follow_offsets(
+    pub(crate) async fn follow_offsets(
         &self,
         groups: &Groups,
         mut follower: Option<&mut OffsetFollower>,
@@ -333,7 +333,7 @@ impl CoordinatorLink {
 
     /// Returns the topics in `names` that still have the same identity at the source. Offsets from a
     /// re-created cluster or topic do not apply to the local logs.
-    pub async fn same_topics(&self, names: BTreeSet<&str>) -> Result<BTreeSet<String>, Unfinished> {
+    pub(crate) async fn same_topics(&self, names: BTreeSet<&str>) -> Result<BTreeSet<String>, Unfinished> {
         let names: Vec<&str> = names.into_iter().collect();
         let source = self.mirror.source().await?;
         let metadata = source.metadata(&Topics::Named(&names)).await?;
@@ -356,7 +356,7 @@ impl CoordinatorLink {
     /// Asks the source for the members of `groups`, and removes from the local copy of each group the members
     /// that have left. Returns the groups with members that connect directly to the source instead of through
     /// this cluster.
-    pub async fn survey_members(&self, groups: &Groups) -> Result<Vec<String>, Unfinished> {
+    pub(crate) async fn survey_members(&self, groups: &Groups) -> Result<Vec<String>, Unfinished> {
         let mut groups_with_source_members = Vec::new();
         for (broker, groups) in &groups.by_broker {
             let requested: Vec<&Group> = groups
@@ -387,7 +387,7 @@ impl CoordinatorLink {
     }
 
     /// Returns the members of each group that the source broker can describe.
-    pub async fn describe_members(
+    pub(crate) async fn describe_members(
         &self,
         broker: i32,
         groups: Vec<&str>,

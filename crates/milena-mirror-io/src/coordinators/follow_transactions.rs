@@ -28,12 +28,12 @@ use super::{
 };
 
 /// Prefix of the transactional ids and groups that the mirror itself uses at the source.
-pub const OWN_IDS: &str = "milena-mirror.";
+pub(crate) const OWN_IDS: &str = "milena-mirror.";
 /// Maximum number of ids per request, or of concurrent requests if the source needs one per id.
-pub const IDS_AT_A_TIME: usize = 500;
+pub(crate) const IDS_AT_A_TIME: usize = 500;
 
 /// The producer id and epoch of each transactional id in this cluster, read before the source is queried.
-pub type Producers = BTreeMap<Arc<str>, Producer>;
+pub(crate) type Producers = BTreeMap<Arc<str>, Producer>;
 /// This cluster's transactions that involve the source cluster, by transactional id. They are read before the
 /// source is queried.
 type OpenTransactions = BTreeMap<Arc<str>, Transaction>;
@@ -44,7 +44,7 @@ impl CoordinatorLink {
     /// During a cutover (stages `Draining` and `Holding`), this fails while a proxied transaction is
     /// committing or aborting and its markers are not written yet. In the `Holding` stage, it also copies the
     /// transactional ids that so far exist only at the source.
-    pub async fn follow_transactional_ids(self: &Arc<Self>, stage: Stage) -> Result<(), Unfinished> {
+    pub(crate) async fn follow_transactional_ids(self: &Arc<Self>, stage: Stage) -> Result<(), Unfinished> {
         if stage != Stage::Following
             && let Some(id) = self.follow_anchors(self.anchored_ids(|_| true)).await
         {
@@ -153,7 +153,7 @@ impl CoordinatorLink {
     }
 
     /// Updates a local transactional id, unless its producer is no longer `known`.
-    pub async fn replace(&self, adopt: Adopt, known: Option<Producer>) -> Result<(), Unfinished> {
+    pub(crate) async fn replace(&self, adopt: Adopt, known: Option<Producer>) -> Result<(), Unfinished> {
         let busy = Unfinished::because(format!("transactional id {} is being updated", adopt.id));
         if !self.stage().accepts_source_state() {
             return Err(busy);
@@ -162,7 +162,7 @@ impl CoordinatorLink {
     }
 
     /// Returns whether a failback has to wait for a transaction to end.
-    pub fn delays_failback(&self, image: &ClusterImage, id: &str, partitions: &Topics) -> bool {
+    pub(crate) fn delays_failback(&self, image: &ClusterImage, id: &str, partitions: &Topics) -> bool {
         delays_failback(
             partitions,
             || self.owns(image, CoordinatorKind::Transaction, id),
@@ -172,7 +172,7 @@ impl CoordinatorLink {
 
     /// Returns the transactional ids on this broker whose transaction must end before a failback can
     /// complete, in sorted order. Only transactions that match `filter` are included.
-    pub fn ids_delaying_failback(&self, filter: impl Fn(&Transaction) -> bool) -> Vec<Arc<str>> {
+    pub(crate) fn ids_delaying_failback(&self, filter: impl Fn(&Transaction) -> bool) -> Vec<Arc<str>> {
         let (image, mut ids) = (self.image(), Vec::new());
         self.relay.coordinators.transactions.act_on_each(&mut |here, _, _| {
             let open = here

@@ -36,7 +36,7 @@ use crate::Mirror;
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
 /// Timeout of requests that wait for a rebalance. It is effectively unlimited, because the request ends when
 /// the client disconnects.
-pub const REBALANCE_TIMEOUT: Duration = Duration::from_secs(86_400);
+pub(crate) const REBALANCE_TIMEOUT: Duration = Duration::from_secs(86_400);
 /// Maximum number of idle connections kept per source broker.
 const MAX_IDLE_CONNECTIONS: usize = 32;
 /// Maximum number of cached coordinator locations.
@@ -48,7 +48,7 @@ const FIND_ONE: i16 = 3;
 
 /// A mirror's connections to the source's coordinators, and the state that proxied requests share with the
 /// mirror's task.
-pub struct CoordinatorLink {
+pub(crate) struct CoordinatorLink {
     pub relay: Arc<CoordinatorProxy>,
     pub mirror: Arc<Mirror>,
     /// The groups in the source's latest ListGroups responses, limited to groups whose coordinator in this
@@ -76,7 +76,7 @@ pub struct CoordinatorLink {
 
 /// A connection that one request uses exclusively, because Kafka handles a connection's requests one at a
 /// time.
-pub struct Call<'a> {
+pub(crate) struct Call<'a> {
     pub connection: Connection,
     pub response_timeout: Duration,
     link: &'a CoordinatorLink,
@@ -89,7 +89,7 @@ pub struct Call<'a> {
 }
 
 /// A change to a local group. It delivers its result through the sender.
-pub type GroupChange<'a> = Box<
+pub(crate) type GroupChange<'a> = Box<
     dyn FnOnce(
             &mut GroupCoordinator,
             oneshot::Sender<Response>,
@@ -100,7 +100,7 @@ pub type GroupChange<'a> = Box<
 >;
 
 /// Converts a nonzero error code to an error about `what`.
-pub fn check(code: i16, what: &str) -> Result<(), Error> {
+pub(crate) fn check(code: i16, what: &str) -> Result<(), Error> {
     let refused = Error::Refused {
         resource: Resource::Other(what.to_owned()),
         error: KafkaError { code, message: None },
@@ -109,7 +109,7 @@ pub fn check(code: i16, what: &str) -> Result<(), Error> {
 }
 
 impl CoordinatorLink {
-    pub fn new(relay: Arc<CoordinatorProxy>, mirror: Arc<Mirror>) -> Arc<CoordinatorLink> {
+    pub(crate) fn new(relay: Arc<CoordinatorProxy>, mirror: Arc<Mirror>) -> Arc<CoordinatorLink> {
         let (listed, transactions_in_flight, ending, coordinators, idle, troubles) = Default::default();
         let link = Arc::new(CoordinatorLink {
             relay,
@@ -131,18 +131,18 @@ impl CoordinatorLink {
         link
     }
 
-    pub fn image(&self) -> Arc<ClusterImage> {
+    pub(crate) fn image(&self) -> Arc<ClusterImage> {
         self.relay.node.view().image.clone()
     }
 
-    pub fn stage(&self) -> Stage {
+    pub(crate) fn stage(&self) -> Stage {
         let image = self.image();
         image.mirrors.get(&*self.mirror.name).map_or(Stage::Here, |plan| self.relay.stage(&image, plan))
     }
 
     /// Returns whether this mirror selects a group id or transactional id. The result stays true after the
     /// cutover.
-    pub fn owns(&self, image: &ClusterImage, kind: CoordinatorKind, key: &str) -> bool {
+    pub(crate) fn owns(&self, image: &ClusterImage, kind: CoordinatorKind, key: &str) -> bool {
         match plan_of(image, kind, key) {
             Some(plan) => *plan.name == *self.mirror.name,
             None => image.mirrors.get(&*self.mirror.name).is_some_and(|plan| super::names(plan, kind, key)),
@@ -151,7 +151,7 @@ impl CoordinatorLink {
 
     /// Returns the topic if it belongs to this mirror. While the source cluster serves the mirror's topics,
     /// returns `None` for a topic that an earlier cutover has already switched to this cluster.
-    pub fn topic<'a>(&self, image: &'a ClusterImage, name: &str) -> Option<&'a Arc<Topic>> {
+    pub(crate) fn topic<'a>(&self, image: &'a ClusterImage, name: &str) -> Option<&'a Arc<Topic>> {
         let plan = image.mirrors.get(&*self.mirror.name);
         let source_serves = plan.is_some_and(|plan| matches!(plan.phase, Phase::Following | Phase::Draining));
         let topic = image.topic(name).filter(|topic| topic.mirror.as_ref() == Some(&self.mirror.name))?;
@@ -159,12 +159,12 @@ impl CoordinatorLink {
     }
 
     /// Returns a function that tests whether [`Self::topic`] finds a topic.
-    pub fn is_mirrored(&self, image: &ClusterImage) -> impl Fn(&str) -> bool {
+    pub(crate) fn is_mirrored(&self, image: &ClusterImage) -> impl Fn(&str) -> bool {
         move |name: &str| self.topic(image, name).is_some()
     }
 
     /// Returns the source broker that coordinates a group or transactional id.
-    pub async fn find_coordinator(&self, kind: CoordinatorKind, key: &str) -> Result<i32, Error> {
+    pub(crate) async fn find_coordinator(&self, kind: CoordinatorKind, key: &str) -> Result<i32, Error> {
         if let Some(broker) = self.coordinators.lock().get(&(kind, key.to_owned())) {
             return Ok(*broker);
         }
@@ -179,18 +179,18 @@ impl CoordinatorLink {
         Ok(found.node_id.0)
     }
 
-    pub fn forget_coordinator(&self, kind: CoordinatorKind, key: &str) {
+    pub(crate) fn forget_coordinator(&self, kind: CoordinatorKind, key: &str) {
         self.coordinators.lock().remove(&(kind, key.to_owned()));
     }
 
     /// Closes the idle connections and clears the coordinator cache.
-    pub fn disconnect(&self) {
+    pub(crate) fn disconnect(&self) {
         *self.idle.lock() = HashMap::new();
         *self.coordinators.lock() = HashMap::new();
     }
 
     /// Returns an exclusive connection to the source's coordinator.
-    pub fn call<'a>(
+    pub(crate) fn call<'a>(
         &'a self,
         kind: CoordinatorKind,
         key: &'a str,
@@ -259,14 +259,14 @@ impl CoordinatorLink {
     }
 
     /// Reports in the mirror's status why client requests fail, and logs the first occurrence.
-    pub fn report_trouble(&self, reason: Reason, message: String) {
+    pub(crate) fn report_trouble(&self, reason: Reason, message: String) {
         if self.troubles.lock().insert(reason, (Instant::now(), message.clone())).is_none() {
             warn!(mirror = &*self.mirror.name, "{message}");
         }
     }
 
     /// Returns the recent problems with proxied requests, for the mirror's status.
-    pub fn troubles(&self) -> Vec<MirrorIssue> {
+    pub(crate) fn troubles(&self) -> Vec<MirrorIssue> {
         let mut troubles = self.troubles.lock();
         troubles.retain(|_, (at, _)| at.elapsed() < TROUBLE_LIFETIME);
         let trouble = |(reason, (_, message)): (&Reason, &(Instant, String))| MirrorIssue {
@@ -290,7 +290,7 @@ impl CoordinatorLink {
     /// Applies a result from the source to a local group, and waits until the change is committed. Nothing is
     /// applied after cutover. Whether the cutover has happened is checked under the coordinator's lock, so a
     /// late result from the source cannot overwrite a request that this cluster has since handled itself.
-    pub fn change_group<'a>(
+    pub(crate) fn change_group<'a>(
         &'a self,
         group_id: &'a str,
         change: GroupChange<'a>,
@@ -315,11 +315,11 @@ impl CoordinatorLink {
 
 impl Call<'_> {
     /// Returns the version that a request would use, or -1 if the source supports none.
-    pub fn version<R: Request>(&self, newest: i16) -> i16 {
+    pub(crate) fn version<R: Request>(&self, newest: i16) -> i16 {
         self.connection.version::<R>(newest).unwrap_or(-1)
     }
 
-    pub async fn ask<R: Request + Sync>(
+    pub(crate) async fn ask<R: Request + Sync>(
         &mut self,
         request: &R,
         newest: i16,
@@ -339,7 +339,7 @@ impl Call<'_> {
 
     /// Sends a request on this connection and waits for the response. The request is never retried, because
     /// only the client knows whether a retry is safe.
-    pub fn run<'a>(
+    pub(crate) fn run<'a>(
         &'a mut self,
         exchange: BoxFuture<'a, Result<(), Error>>,
     ) -> BoxFuture<'a, Result<(), NotProxied>> {
@@ -361,7 +361,7 @@ impl Call<'_> {
 
     /// Fails if the source returned an error code. Also drops a stale coordinator from the cache and reports
     /// authorization errors.
-    pub fn check(&self, code: i16) -> Result<(), NotProxied> {
+    pub(crate) fn check(&self, code: i16) -> Result<(), NotProxied> {
         let moved = [ResponseError::NotCoordinator, ResponseError::CoordinatorNotAvailable];
         if moved.iter().any(|error| error.code() == code) {
             self.link.forget_coordinator(self.kind, self.key);

@@ -324,11 +324,11 @@ fn merge_listing(group: &mut ListedGroup, theirs: ListedGroup) {
 
 /// Returns whether a ConsumerGroupDescribe error means that there is no such group. Kafka 3 advertises the
 /// API but rejects it.
-pub fn lacks_consumer_group(code: i16) -> bool {
+pub(crate) fn lacks_consumer_group(code: i16) -> bool {
     code == Error::GroupIdNotFound.code() || code == Error::UnsupportedVersion.code()
 }
 
-pub fn local_if_unavailable(why: NotProxied) -> NotProxied {
+pub(crate) fn local_if_unavailable(why: NotProxied) -> NotProxied {
     if why == UNAVAILABLE { NotProxied::Here } else { why }
 }
 
@@ -346,7 +346,7 @@ fn restore_client_identity(
 }
 
 /// Removes a member from a classic group at the source, and returns the error code.
-pub async fn leave(
+pub(crate) async fn leave(
     connection: &Connection,
     group_id: &str,
     member: &LeavingMember,
@@ -364,7 +364,7 @@ pub async fn leave(
 }
 
 /// Removes a member from a consumer-protocol group at the source.
-pub async fn leave_consumer_group(
+pub(crate) async fn leave_consumer_group(
     connection: &Connection,
     group_id: &str,
     member_id: &str,
@@ -377,7 +377,11 @@ pub async fn leave_consumer_group(
 impl CoordinatorLink {
     /// Applies the response that the source sent to a group member to the local copy of that group, and
     /// persists the copy in `__consumer_offsets`.
-    pub async fn copy_members(&self, group_id: &str, response: SourceResponse) -> Result<(), NotProxied> {
+    pub(crate) async fn copy_members(
+        &self,
+        group_id: &str,
+        response: SourceResponse,
+    ) -> Result<(), NotProxied> {
         let gathers = matches!(response, SourceResponse::Joined(_) | SourceResponse::Assigned { .. });
         self.change_group(
             group_id,

@@ -68,7 +68,7 @@ pub struct InTransaction<'a> {
 
 /// One group's part of an OffsetFetch request.
 #[derive(Clone, Copy)]
-pub struct OffsetQuery<'a> {
+pub(crate) struct OffsetQuery<'a> {
     pub group_id: &'a str,
     /// Id and epoch of a member of the consumer protocol.
     pub member: (Option<&'a str>, i32),
@@ -330,7 +330,7 @@ impl CoordinatorProxy {
 }
 
 /// Commits offsets at the source, and returns the error code of each partition.
-pub async fn commit(
+pub(crate) async fn commit(
     connection: &Connection,
     requested: &CommitRequest,
     is_reset: bool,
@@ -412,7 +412,7 @@ async fn commit_in_transaction(
 }
 
 /// Fetches offsets from a source coordinator. Returns each group's error code and offsets, in request order.
-pub async fn fetch(
+pub(crate) async fn fetch(
     connection: &Connection,
     wanted: &[OffsetQuery<'_>],
     stable: bool,

@@ -32,10 +32,10 @@ const OPEN_STATES: [State; 3] = [State::Ongoing, State::PrepareCommit, State::Pr
 /// requires that the offset is pending in a local transaction, and that the group's last committed offset is
 /// the same in both clusters. The cutover leaves these offsets unchanged.
 #[derive(Default)]
-pub struct CarriedOffsets(BTreeMap<String, BTreeSet<(Arc<str>, i32)>>);
+pub(crate) struct CarriedOffsets(BTreeMap<String, BTreeSet<(Arc<str>, i32)>>);
 
 impl CarriedOffsets {
-    pub fn contains(&self, group_id: &str, topic: &Arc<str>, partition: i32) -> bool {
+    pub(crate) fn contains(&self, group_id: &str, topic: &Arc<str>, partition: i32) -> bool {
         self.0.get(group_id).is_some_and(|places| places.contains(&(topic.clone(), partition)))
     }
 }
@@ -43,7 +43,7 @@ impl CarriedOffsets {
 impl CoordinatorLink {
     /// Returns the open transactions of all transaction coordinators in this cluster, including transactions
     /// that are being committed or aborted. Fails unless all coordinators respond.
-    pub async fn open_here(&self) -> Result<Vec<OpenTransaction>, Unfinished> {
+    pub(crate) async fn open_here(&self) -> Result<Vec<OpenTransaction>, Unfinished> {
         let (image, coordinators) = (self.image(), &self.relay.coordinators);
         let unavailable =
             || Unfinished::because("a transaction coordinator of this cluster is not available");
@@ -81,7 +81,7 @@ impl CoordinatorLink {
     }
 
     /// Returns the ongoing transactions of the source, or `None` if it cannot list them (before Kafka 3.0).
-    pub async fn open_at_source(&self) -> milena_admin::Result<Option<Vec<OpenTransaction>>> {
+    pub(crate) async fn open_at_source(&self) -> milena_admin::Result<Option<Vec<OpenTransaction>>> {
         let (source, mut open) = (self.mirror.source().await?, Vec::new());
         for (broker, listed) in source.ask_all(&list_request(&[State::Ongoing]), i16::MAX).await? {
             if matches!(listed, Err(milena_admin::Error::Unsupported { .. })) {
@@ -97,7 +97,7 @@ impl CoordinatorLink {
 
     /// Finds the group offsets that were sent in a still-open transaction and can stay uncommitted across a
     /// cutover; see [`CarriedOffsets`].
-    pub async fn carried_offsets(&self, groups: &Groups) -> Result<CarriedOffsets, Unfinished> {
+    pub(crate) async fn carried_offsets(&self, groups: &Groups) -> Result<CarriedOffsets, Unfinished> {
         let (mut carried, mut outcome) = (CarriedOffsets::default(), Ok(()));
         if !groups.by_broker.values().flatten().any(|group| group.has_undecided_offsets) {
             return Ok(carried);
@@ -125,7 +125,7 @@ impl CoordinatorLink {
 
     /// Returns whether the source cluster has an uncommitted transactional offset that cannot stay pending
     /// across a cutover (see [`CarriedOffsets`]). Checks only the groups that this broker coordinates.
-    pub async fn has_uncarried_offsets(&self) -> Result<bool, Unfinished> {
+    pub(crate) async fn has_uncarried_offsets(&self) -> Result<bool, Unfinished> {
         let groups = self.locate_groups().await?;
         let (carried, mut outcome) = (self.carried_offsets(&groups).await?, Ok(()));
         let fetched = self.fetch_offsets(&groups, true, &mut outcome).await;

@@ -21,13 +21,13 @@ use super::{CoordinatorKind, NotProxied, UNAVAILABLE, link::CoordinatorLink, tex
 use crate::topics::logs::Log;
 
 /// Number of offsets per read when searching the source's log for a transaction marker.
-pub const SEARCH_OFFSETS: i64 = 4096;
+pub(crate) const SEARCH_OFFSETS: i64 = 4096;
 
 impl CoordinatorLink {
     /// Returns whether the source cluster committed a transaction that is no longer open there. `rejection`
     /// is the error with which the source rejected the retried commit. While the outcome is unknown, this
     /// fails with a retriable error, so that the transaction is neither committed nor aborted here.
-    pub async fn was_committed_at_source(
+    pub(crate) async fn was_committed_at_source(
         &self,
         id: &str,
         here: &Transaction,
@@ -84,7 +84,10 @@ impl CoordinatorLink {
 
     /// Returns the current producer and state of a transactional id at the source. Returns `None` if the id
     /// has expired there, or if the source cannot describe it (before Kafka 3.0).
-    pub async fn transaction_at_source(&self, id: &str) -> Result<Option<SourceTransaction>, NotProxied> {
+    pub(crate) async fn transaction_at_source(
+        &self,
+        id: &str,
+    ) -> Result<Option<SourceTransaction>, NotProxied> {
         let mut call = self.call(CoordinatorKind::Transaction, id).await?;
         if call.version::<DescribeTransactionsRequest>(i16::MAX) < 0 {
             return Ok(None);
@@ -100,7 +103,7 @@ impl CoordinatorLink {
 }
 
 /// Converts an entry of a DescribeTransactions response. Returns `None` if its state is unknown.
-pub fn source_transaction(there: &TransactionState) -> Option<SourceTransaction> {
+pub(crate) fn source_transaction(there: &TransactionState) -> Option<SourceTransaction> {
     let producer = Producer { id: there.producer_id.0, epoch: there.producer_epoch };
     let state = State::ALL.into_iter().find(|state| *there.transaction_state == *state.name())?;
     Some(SourceTransaction { producer, state, started_ms: there.transaction_start_time_ms })

@@ -42,7 +42,7 @@ fn still_ending(id: &str) -> Unfinished {
 
 impl CoordinatorLink {
     /// Probes these producers, and fences them in this cluster if they are fenced at the source.
-    pub async fn probe_producers(self: &Arc<Self>, here: &Producers) -> Result<(), Unfinished> {
+    pub(crate) async fn probe_producers(self: &Arc<Self>, here: &Producers) -> Result<(), Unfinished> {
         let (here, mut outcome) = (here.iter().collect::<Vec<_>>(), Ok(()));
         for some in here.chunks(IDS_AT_A_TIME) {
             let probes: Vec<_> =

@@ -52,7 +52,7 @@ const GROUP: i8 = 32;
 const SET_ON_GROUP: i8 = 8;
 
 /// A share group that the source lists.
-pub struct SourceShareGroup {
+pub(crate) struct SourceShareGroup {
     /// Id of the source broker that coordinates the group.
     pub broker: i32,
     /// Whether it has members at the source.
@@ -61,7 +61,7 @@ pub struct SourceShareGroup {
 
 /// The source's share groups whose local coordinator is this broker.
 #[derive(Default)]
-pub struct ShareGroups(BTreeMap<String, FollowedGroup>);
+pub(crate) struct ShareGroups(BTreeMap<String, FollowedGroup>);
 
 #[derive(Default)]
 struct FollowedGroup {
@@ -74,7 +74,7 @@ struct FollowedGroup {
 impl ShareGroups {
     /// Copies the start offsets of the source's share groups to this cluster. A group's configs are copied
     /// only the first time, and again if `is_cutover` is set.
-    pub async fn follow(
+    pub(crate) async fn follow(
         &mut self,
         link: &CoordinatorLink,
         groups: &Groups,
@@ -97,7 +97,7 @@ impl ShareGroups {
 
     /// Returns a cutover blocker for each share group that may skip records, because its local start offset
     /// is ahead of the source's.
-    pub fn blockers(&self) -> Vec<Blocker> {
+    pub(crate) fn blockers(&self) -> Vec<Blocker> {
         let blocker = |(id, followed): (&String, &FollowedGroup)| {
             let gaps =
                 followed.gaps.iter().map(|((topic, index), offset)| format!("{topic}-{index}: {offset}"));
@@ -113,7 +113,7 @@ impl ShareGroups {
     }
 
     /// Returns the condition that explains the limits of share group mirroring, if the source has share groups.
-    pub fn trouble(&self) -> Option<MirrorIssue> {
+    pub(crate) fn trouble(&self) -> Option<MirrorIssue> {
         let message = format!(
             "only the start offsets of these share groups are mirrored, and only while they have no members here: {}. Stop \
              their consumers at the source before you start them here, or records are delivered on both clusters",
@@ -294,7 +294,7 @@ impl CoordinatorLink {
     }
 
     /// Returns a failback blocker for each share group that has members at the source and is further along here.
-    pub async fn share_failback_blockers(&self, groups: &Groups) -> Result<Vec<Blocker>, Unfinished> {
+    pub(crate) async fn share_failback_blockers(&self, groups: &Groups) -> Result<Vec<Blocker>, Unfinished> {
         let mut blockers = Vec::new();
         for (id, listed) in groups.shares.iter().filter(|(_, listed)| listed.has_members) {
             if !self.share_offsets_to_write_back(listed.broker, id).await?.is_empty() {
@@ -305,7 +305,7 @@ impl CoordinatorLink {
     }
 
     /// Advances the source's start offsets to the local ones, for share groups that have no members at the source.
-    pub async fn write_back_share_offsets(&self, groups: &Groups) -> Result<(), Unfinished> {
+    pub(crate) async fn write_back_share_offsets(&self, groups: &Groups) -> Result<(), Unfinished> {
         let (image, mut ids) = (self.image(), Vec::new());
         self.relay.coordinators.groups.act_on_each(&mut |here, _, _| {
             ids.extend(here.list().filter(|group| group.kind == "share").map(|group| group.group_id));

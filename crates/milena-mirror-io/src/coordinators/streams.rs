@@ -80,7 +80,7 @@ impl CoordinatorProxy {
 }
 
 /// Removes a member from a Streams group at the source.
-pub async fn leave_streams_group(
+pub(crate) async fn leave_streams_group(
     connection: &Connection,
     group_id: &str,
     member_id: &str,

@@ -45,15 +45,15 @@ const RESUMING_INIT: i16 = 3;
 /// The last version of AddPartitionsToTxn that is for clients.
 const CLIENT_ADD: i16 = 3;
 /// The last version of EndTxn that does not bump the producer epoch.
-pub const PLAIN_END: i16 = 4;
+pub(crate) const PLAIN_END: i16 = 4;
 /// The error of a source that has not assigned a request's producer id to its transactional id.
-pub const UNKNOWN_PRODUCER: NotProxied = NotProxied::Failed(Error::InvalidProducerIdMapping as i16);
+pub(crate) const UNKNOWN_PRODUCER: NotProxied = NotProxied::Failed(Error::InvalidProducerIdMapping as i16);
 /// Minimum time in milliseconds for which a local transaction does not time out after the source was asked to
 /// end it.
 const END_GRACE_MS: i64 = 30_000;
 
 /// A change to a local transactional id. It delivers its result through the sender.
-pub type TransactionChange<'a> = Box<
+pub(crate) type TransactionChange<'a> = Box<
     dyn FnOnce(
             &mut TransactionCoordinator,
             oneshot::Sender<Response>,
@@ -377,12 +377,12 @@ impl PartitionRelay for CoordinatorProxy {
 /// Builds an EndTxn request that aborts the producer's transaction. If no transaction is open, the request
 /// changes nothing, and its error code shows whether the producer is fenced. That test is used with source
 /// clusters that do not support DescribeTransactions.
-pub fn probe(id: &str, producer: Producer) -> EndTxnRequest {
+pub(crate) fn probe(id: &str, producer: Producer) -> EndTxnRequest {
     let request = EndTxnRequest::default().with_transactional_id(text(id).into());
     request.with_producer_id(producer.id.into()).with_producer_epoch(producer.epoch)
 }
 
-pub async fn add_partitions(
+pub(crate) async fn add_partitions(
     call: &mut Call<'_>,
     version: i16,
     requested: &Add,
@@ -505,12 +505,12 @@ impl CoordinatorLink {
     }
 
     /// Returns the committed state of a transactional id here.
-    pub async fn look_up(&self, id: &str) -> Result<Option<Transaction>, Error> {
+    pub(crate) async fn look_up(&self, id: &str) -> Result<Option<Transaction>, Error> {
         self.relay.coordinators.transactions.with(id, |here, _, _| here.describe(id).cloned()).await
     }
 
     /// Returns the local state of a transactional id, after its pending change has completed.
-    pub async fn look_up_settled(&self, id: &str) -> Result<Option<Transaction>, Error> {
+    pub(crate) async fn look_up_settled(&self, id: &str) -> Result<Option<Transaction>, Error> {
         let rest = self.change(
             id,
             Box::new(|here, token, now_ms, effects| here.wait_until_idle(id, token, now_ms, effects)),
@@ -524,7 +524,7 @@ impl CoordinatorLink {
 
     /// Gives a local transactional id the producer id and epoch that the source cluster has assigned. Retries
     /// while the previous producer's transaction is committing or aborting.
-    pub async fn adopt(&self, adopt: Adopt) -> Result<Producer, Error> {
+    pub(crate) async fn adopt(&self, adopt: Adopt) -> Result<Producer, Error> {
         let deadline = Instant::now() + MAX_HOLD / 2;
         loop {
             let change: TransactionChange<'_> =
@@ -537,11 +537,15 @@ impl CoordinatorLink {
         }
     }
 
-    pub fn change<'a>(&'a self, id: &'a str, change: TransactionChange<'a>) -> BoxFuture<'a, Response> {
+    pub(crate) fn change<'a>(
+        &'a self,
+        id: &'a str,
+        change: TransactionChange<'a>,
+    ) -> BoxFuture<'a, Response> {
         Box::pin(async move { self.relay.coordinators.transactions.ask(id, change).await? })
     }
 
-    pub fn report_not_proxied(&self, id: &str) {
+    pub(crate) fn report_not_proxied(&self, id: &str) {
         let message = format!(
             "transactional id {id} cannot write to mirrored topics before cutover, because it is not mirrored: add it to \
              spec.transactionalIds"

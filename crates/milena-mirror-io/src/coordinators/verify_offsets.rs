@@ -18,7 +18,7 @@ impl CoordinatorLink {
     ///
     /// # Errors
     /// Fails if some changes were removed because that comparison failed.
-    pub async fn verify_offsets(
+    pub(crate) async fn verify_offsets(
         &self,
         changed: &mut [(&Group, Vec<OffsetChange>)],
     ) -> Result<(), Unfinished> {

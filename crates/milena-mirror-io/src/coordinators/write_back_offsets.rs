@@ -20,7 +20,7 @@ use super::{
 
 /// Returns the reason that blocks a failback if a group still has members at the source cluster, which
 /// therefore rejects the group's offsets from this cluster.
-pub fn members_at_source(group_id: &str) -> Blocker {
+pub(crate) fn members_at_source(group_id: &str) -> Blocker {
     let message = "The group's offsets here are ahead of the source's, and cannot be written back while the \
      group has members at the source: stop those members, or wait until they catch up";
     Blocker::new(Reason::MembersAtSource.as_str(), &format!("group/{group_id}"), message.to_owned())
@@ -29,7 +29,7 @@ pub fn members_at_source(group_id: &str) -> Blocker {
 impl CoordinatorLink {
     /// Returns the reasons why [`Self::write_back_offsets`] would block a failback, without writing any
     /// offsets. `occupied` names the groups that have members at the source cluster.
-    pub async fn failback_blockers(
+    pub(crate) async fn failback_blockers(
         &self,
         groups: &Groups,
         occupied: &[String],
@@ -47,7 +47,7 @@ impl CoordinatorLink {
 
     /// Commits this cluster's group offsets at the source cluster. Returns a [`Blocker`] for each group whose
     /// offsets there remain behind, because that group would consume records twice after a failback.
-    pub async fn write_back_offsets(&self) -> Result<Vec<Blocker>, Unfinished> {
+    pub(crate) async fn write_back_offsets(&self) -> Result<Vec<Blocker>, Unfinished> {
         let groups = self.locate_groups().await?;
         let (mut outcome, mut blockers) = (Ok(()), self.share_failback_blockers(&groups).await?);
         for (broker, group, theirs) in self.fetch_offsets(&groups, false, &mut outcome).await {

@@ -74,7 +74,7 @@ pub(super) struct FetchLink {
 }
 
 impl FetchLink {
-    pub fn start(
+    pub(crate) fn start(
         mirror: &Arc<Mirror>,
         cluster: &Cluster,
         broker: i32,
@@ -107,29 +107,29 @@ impl FetchLink {
 
     /// Adds a partition to this fetch task. `ticket` is a number that identifies this assignment of the
     /// partition to the task. Once the partition has another ticket, the task ignores responses for it.
-    pub fn add(&self, slot: Arc<Slot>, ticket: u64, place: SourcePartition) {
+    pub(crate) fn add(&self, slot: Arc<Slot>, ticket: u64, place: SourcePartition) {
         // The send cannot fail, because the fetch task keeps running while any partition is routed to it.
         let _ = self.added.send((slot, ticket, place));
     }
 
     /// Asks the fetch task to drop the partitions that are no longer routed to it.
-    pub fn sweep(&self) {
+    pub(crate) fn sweep(&self) {
         self.has_stale.store(true, Ordering::Release);
     }
 
-    pub fn last_response_at(&self) -> i64 {
+    pub(crate) fn last_response_at(&self) -> i64 {
         self.last_response_at.load(Ordering::Relaxed)
     }
 
     /// Returns how long the fetch request in flight has waited for the source's response, in milliseconds, or
     /// 0 if none is in flight.
-    pub fn waits_for(&self, now: i64) -> i64 {
+    pub(crate) fn waits_for(&self, now: i64) -> i64 {
         Some(self.requested_at.load(Ordering::Relaxed)).filter(|at| *at != NEVER).map_or(0, |at| now - at)
     }
 
     /// Returns when this source broker last sent an unthrottled fetch response of at most half the size
     /// limit, in milliseconds of the monotonic clock.
-    pub fn had_spare_capacity_at(&self) -> i64 {
+    pub(crate) fn had_spare_capacity_at(&self) -> i64 {
         self.had_spare_capacity_at.load(Ordering::Relaxed)
     }
 }

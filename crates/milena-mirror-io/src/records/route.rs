@@ -150,7 +150,7 @@ pub(super) struct SourceTopics {
 
 impl SourceTopics {
     /// Fetches the metadata for the topics of these replicas.
-    pub async fn fetch_metadata(
+    pub(crate) async fn fetch_metadata(
         mirror: &Mirror,
         replicas: impl Iterator<Item = &Partition>,
     ) -> Result<SourceTopics, Fault> {
@@ -180,7 +180,7 @@ impl SourceTopics {
     }
 
     /// Returns the leader and topic id that this replica's partition has in the source cluster.
-    pub fn place(&self, view: &View, replica: &Partition) -> Result<SourcePartition, Fault> {
+    pub(crate) fn place(&self, view: &View, replica: &Partition) -> Result<SourcePartition, Fault> {
         let origin = view.image.topic_by_id(replica.topic_id).and_then(|topic| topic.origin.as_ref());
         if let Some((origin, now)) = origin.zip(self.cluster_id.as_ref())
             && !origin.cluster.is_empty()

@@ -54,12 +54,12 @@ pub(super) struct Session {
 }
 
 impl Session {
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
 
     /// Adds a partition to the session.
-    pub fn add(&mut self, slot: Arc<Slot>, ticket: u64, place: SourcePartition, cursor: Cursor) {
+    pub(crate) fn add(&mut self, slot: Arc<Slot>, ticket: u64, place: SourcePartition, cursor: Cursor) {
         let key = (slot.replica.topic.clone(), slot.replica.index);
         let is_first_without_id = place.topic_id.is_nil() && !self.has_topic_without_id;
         // Start a new session with a full fetch in two cases:
@@ -77,19 +77,19 @@ impl Session {
     }
 
     /// Removes a partition from the session.
-    pub fn remove(&mut self, key: &Key) -> Option<Entry> {
+    pub(crate) fn remove(&mut self, key: &Key) -> Option<Entry> {
         let entry = self.entries.remove(key)?;
         self.forgotten.insert(key.clone(), entry.place.topic_id);
         Some(entry)
     }
 
-    pub fn entries(&mut self) -> impl Iterator<Item = (&Key, &mut Entry)> {
+    pub(crate) fn entries(&mut self) -> impl Iterator<Item = (&Key, &mut Entry)> {
         self.entries.iter_mut()
     }
 
     /// Returns the (topic name, partition) key for a topic in a Fetch response, or `None` if the topic id is
     /// unknown. The partition is always 0, and the caller replaces it with each actual partition index.
-    pub fn topic_of(&self, topic: &FetchableTopicResponse) -> Option<Key> {
+    pub(crate) fn topic_of(&self, topic: &FetchableTopicResponse) -> Option<Key> {
         let name = if topic.topic_id.is_nil() {
             topic.topic.as_str().into()
         } else {
@@ -98,12 +98,12 @@ impl Session {
         Some((name, 0))
     }
 
-    pub fn entry(&mut self, key: &Key) -> Option<&mut Entry> {
+    pub(crate) fn entry(&mut self, key: &Key) -> Option<&mut Entry> {
         self.entries.get_mut(key)
     }
 
     /// Records that a partition's fetch offset changed.
-    pub fn note_moved(&mut self, key: &Key) {
+    pub(crate) fn note_moved(&mut self, key: &Key) {
         if let Some(entry) = self.entries.get_mut(key) {
             entry.served = self.requests;
             self.moved.insert(key.clone());
@@ -111,12 +111,12 @@ impl Session {
     }
 
     /// Returns the newest Fetch version that the session can use.
-    pub fn newest_version(&self) -> i16 {
+    pub(crate) fn newest_version(&self) -> i16 {
         if self.has_topic_without_id { BY_NAME } else { BY_ID }
     }
 
     /// Builds the next request. The caller sets its overall size and time limits.
-    pub fn request(&mut self, version: i16, partition_max_bytes: i32) -> FetchRequest {
+    pub(crate) fn request(&mut self, version: i16, partition_max_bytes: i32) -> FetchRequest {
         self.requests += 1;
         let (moved, forgotten) = (std::mem::take(&mut self.moved), std::mem::take(&mut self.forgotten));
         let mut request =
@@ -148,14 +148,14 @@ impl Session {
     }
 
     /// Updates the session id and epoch from a response.
-    pub fn on_response(&mut self, response: &FetchResponse) {
+    pub(crate) fn on_response(&mut self, response: &FetchResponse) {
         self.id = if response.error_code == 0 { response.session_id } else { 0 };
         self.epoch = if self.id == 0 { 0 } else { self.epoch.checked_add(1).unwrap_or(1) };
     }
 
     /// Returns whether this version identifies topics by name, so that a re-created topic could be mistaken
     /// for the old one.
-    pub fn uses_topic_names(version: i16) -> bool {
+    pub(crate) fn uses_topic_names(version: i16) -> bool {
         version < BY_ID
     }
 }

@@ -4,8 +4,9 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use milena_isolation::watched;
 use milena_mirror::records::{Fault, Fingerprint, LagClock, LocalLog};
-use milena_replicas::{Partition, stalls::watched};
+use milena_replicas::Partition;
 use parking_lot::Mutex;
 use tracing::{info, warn};
 use uuid::Uuid;
@@ -86,7 +87,7 @@ pub(super) struct Status {
 }
 
 impl Slot {
-    pub fn new(replica: Arc<Partition>) -> Slot {
+    pub(crate) fn new(replica: Arc<Partition>) -> Slot {
         let now = monotonic_ms();
         let status = Status {
             route: None,
@@ -115,7 +116,7 @@ impl Slot {
     /// Marks the local log as diverged from the source's log. This is used if an earlier leader of the
     /// partition found that the source lacks records that the local log has. The fault clears only when a
     /// comparison finds equal records in both logs.
-    pub fn assume_diverged(&self) {
+    pub(crate) fn assume_diverged(&self) {
         let log = ReplicaLog(&self.replica);
         if log.start() < log.end() {
             self.status.lock().loss = Some(Fault::Differs { offset: log.end() - 1 });
@@ -123,18 +124,18 @@ impl Slot {
     }
 
     /// Returns whether this broker has led the partition without interruption since this `Slot` was created.
-    pub fn is_current(&self) -> bool {
+    pub(crate) fn is_current(&self) -> bool {
         self.replica.committed_end(self.leader_epoch).is_some()
     }
 
     /// Records that all transactions that are open below offset `end` can stay open across the cutover.
     /// `round` is the number of the cutover attempt that checked them.
-    pub fn note_transactions_checked(&self, round: i64, end: i64) {
+    pub(crate) fn note_transactions_checked(&self, round: i64, end: i64) {
         self.status.lock().checked_end = Some((round, end));
     }
 
     /// Stops fetching the partition.
-    pub fn close(&self) {
+    pub(crate) fn close(&self) {
         let mut status = self.status.lock();
         status.is_closed = true;
         status.unroute();
@@ -142,7 +143,7 @@ impl Slot {
 
     /// Records a fault, stops fetching the partition and schedules a retry. Does nothing if `ticket` is from
     /// an earlier assignment to a fetch task.
-    pub fn fail(&self, ticket: u64, fault: Fault) {
+    pub(crate) fn fail(&self, ticket: u64, fault: Fault) {
         let mut status = self.status.lock();
         if status.ticket != ticket {
             return;
@@ -175,7 +176,7 @@ impl Slot {
     }
 
     /// Records that the source deleted these offsets before they were fetched.
-    pub fn note_missed(&self, from: i64, to: i64) {
+    pub(crate) fn note_missed(&self, from: i64, to: i64) {
         warn!(partition = %self.replica.name(), from, to, "the source deleted records before they were mirrored");
         self.status.lock().missed = Some((Fault::Missed { from, to }, monotonic_ms()));
     }
@@ -184,7 +185,7 @@ impl Slot {
 impl Status {
     /// Stops fetching the partition from the source by removing it from its fetch task. Its log must then be
     /// compared with the source's log again.
-    pub fn unroute(&mut self) {
+    pub(crate) fn unroute(&mut self) {
         if let Some(heard) = self.last_response_time() {
             self.lag.on_break(heard);
         }
@@ -196,20 +197,20 @@ impl Status {
     }
 
     /// Records that the log must be compared with the source's again.
-    pub fn note_unverified(&mut self) {
+    pub(crate) fn note_unverified(&mut self) {
         self.unverified_since.get_or_insert_with(monotonic_ms);
         self.final_end = None;
     }
 
     /// Returns the route to the partition's leader at the source, if the local log is verified as a prefix of
     /// the source's.
-    pub fn verified_route(&self) -> Option<&Route> {
+    pub(crate) fn verified_route(&self) -> Option<&Route> {
         self.route.as_ref().filter(|_| self.unverified_since.is_none())
     }
 
     /// Returns the time of the source's last response. Returns `None` unless the partition is being fetched
     /// and its log is verified as a prefix of the source's.
-    pub fn last_response_time(&self) -> Option<i64> {
+    pub(crate) fn last_response_time(&self) -> Option<i64> {
         self.verified_route().map(|route| route.link.last_response_at())
     }
 }

@@ -19,7 +19,7 @@ impl Slot {
     ///
     /// A removed tombstone leaves a gap in the offsets. The source keeps tombstones for
     /// `delete.retention.ms`, so a gap is suspicious only if the mirror has been behind for longer than that.
-    pub fn check_tombstones(&self, records: &[u8], log_end: i64) {
+    pub(crate) fn check_tombstones(&self, records: &[u8], log_end: i64) {
         let config = self.replica.config();
         if !config.log.cleanup_compact {
             return;
@@ -52,7 +52,7 @@ impl Slot {
     }
 
     /// Returns the blocker for a partition that may have missed tombstones.
-    pub fn missed_tombstones_blocker(&self) -> Blocker {
+    pub(crate) fn missed_tombstones_blocker(&self) -> Blocker {
         let message = "The mirror fell behind by more than delete.retention.ms and the source compacted the topic, so deleted keys \
                        may still exist here: delete the KafkaTopic here to copy the topic again";
         let blocker = Blocker::new(

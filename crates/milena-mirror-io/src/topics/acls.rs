@@ -31,7 +31,7 @@ const DENIED_RETRY_DELAY: Duration = Duration::from_secs(30);
 
 /// The results of the last sync of ACLs and quotas.
 #[derive(Default)]
-pub struct AclSync {
+pub(crate) struct AclSync {
     refused: Option<Instant>,
     quotas: SourceQuotas,
     troubles: Vec<MirrorIssue>,
@@ -41,7 +41,12 @@ impl AclSync {
     /// Copies the source cluster's ACLs and quotas to this cluster, and returns any issues for the mirror's
     /// status. If the source cannot be read during the last phase of a cutover because of a transient error,
     /// the issue blocks the cutover, which is then retried.
-    pub async fn follow(&mut self, node: &Node, plan: &MirrorPlan, source: &Cluster) -> Vec<MirrorIssue> {
+    pub(crate) async fn follow(
+        &mut self,
+        node: &Node,
+        plan: &MirrorPlan,
+        source: &Cluster,
+    ) -> Vec<MirrorIssue> {
         if plan.phase != Phase::Holding
             && self.refused.is_some_and(|since| since.elapsed() < DENIED_RETRY_DELAY)
         {
@@ -128,7 +133,7 @@ fn describe_entity(entity: &QuotaEntity) -> String {
 }
 
 /// Lists the source's ACLs. Those that this cluster cannot represent are added to `left_out`.
-pub async fn list_acls(source: &Cluster, left_out: &mut Vec<String>) -> Result<Vec<Binding>> {
+pub(crate) async fn list_acls(source: &Cluster, left_out: &mut Vec<String>) -> Result<Vec<Binding>> {
     let request = DescribeAclsRequest::default()
         .with_resource_type_filter(bindings::ANY)
         .with_resource_name_filter(None)

@@ -49,7 +49,7 @@ struct Claimer {
 
 /// Runs until the task is dropped. Whenever the mirror takes over (claims) existing local topics, blocks
 /// writes to this broker's replicas of them, and compares the logs that this broker leads with the source's.
-pub async fn run(mirror: Arc<Mirror>) {
+pub(crate) async fn run(mirror: Arc<Mirror>) {
     let mut plans = mirror.plan_changes();
     let mut claimer = Claimer { mirror, round: 0, blocked: HashMap::new() };
     loop {

@@ -40,7 +40,7 @@ use super::{acls::AclSync, logs::Log, requests};
 use crate::Mirror;
 
 /// Maximum number of topics per DescribeConfigs request. The response has a few kilobytes per topic.
-pub const TOPICS_PER_REQUEST: usize = 500;
+pub(crate) const TOPICS_PER_REQUEST: usize = 500;
 /// Maximum number of concurrent jobs, such as writes to the control plane.
 const MAX_CONCURRENT_JOBS: usize = 32;
 /// Delay before the mirror tries again to take over (claim) an existing local topic after a rejection.
@@ -52,7 +52,7 @@ const OVERDUE: Duration = Duration::from_secs(60);
 const RECREATED_REPORT_TIME: Duration = Duration::from_secs(600);
 
 /// The state that a broker keeps between comparisons of topics with the source. It is safe to lose.
-pub struct Follower {
+pub(crate) struct Follower {
     mirror: Arc<Mirror>,
     peers: Arc<Peers>,
     begun: Instant,
@@ -75,12 +75,12 @@ pub struct Follower {
 /// A position in the list of local topics. It lets each periodic sync of topic configs handle the next batch
 /// of topics instead of all of them.
 #[derive(Default)]
-pub struct Rotation(Option<Arc<str>>);
+pub(crate) struct Rotation(Option<Arc<str>>);
 
 impl Rotation {
     /// Returns the next [`TOPICS_PER_REQUEST`] local topics that match `is_wanted`, continuing where the last
     /// call stopped. During the final sync of a cutover or a failback, returns all matching topics at once.
-    pub fn next<'a>(
+    pub(crate) fn next<'a>(
         &mut self,
         phase: Phase,
         image: &'a ClusterImage,
@@ -98,7 +98,7 @@ impl Rotation {
 }
 
 /// Runs jobs with limited concurrency. The results are in completion order.
-pub async fn run_concurrently<F: Future>(jobs: Vec<F>) -> Vec<F::Output> {
+pub(crate) async fn run_concurrently<F: Future>(jobs: Vec<F>) -> Vec<F::Output> {
     stream::iter(jobs).buffer_unordered(MAX_CONCURRENT_JOBS).collect().await
 }
 
@@ -124,7 +124,7 @@ fn stopped_by(trouble: MirrorIssue) -> MirrorFindings {
 
 impl Follower {
     /// Creates the state for comparing the local topics with those of the mirror's source cluster.
-    pub fn new(mirror: Arc<Mirror>, peers: Arc<Peers>) -> Follower {
+    pub(crate) fn new(mirror: Arc<Mirror>, peers: Arc<Peers>) -> Follower {
         Follower {
             mirror,
             peers,
@@ -143,14 +143,14 @@ impl Follower {
 
     /// Compares the local topics with the source's and reports the differences, without changing anything.
     /// Another broker is responsible for applying the changes.
-    pub async fn check(&self, plan: &MirrorPlan) -> Result<MirrorFindings> {
+    pub(crate) async fn check(&self, plan: &MirrorPlan) -> Result<MirrorFindings> {
         let listing = requests::list_topics(&self.mirror.source().await?).await?;
         let view = self.mirror.node.view();
         Ok(compare(plan, &view.image, &listing).map_or_else(stopped_by, |found| report(&found, Vec::new())))
     }
 
     /// Compares the topics and applies the changes.
-    pub async fn follow(&mut self, plan: &MirrorPlan) -> Result<MirrorFindings> {
+    pub(crate) async fn follow(&mut self, plan: &MirrorPlan) -> Result<MirrorFindings> {
         if let Some(report) = outdated_plan(plan, &self.mirror.node.view().image) {
             return Ok(report);
         }
@@ -382,7 +382,7 @@ impl Follower {
 }
 
 /// The inputs of one comparison of the local topics with the source's.
-pub struct ComparisonContext<'a> {
+pub(crate) struct ComparisonContext<'a> {
     /// This broker.
     pub node: &'a Node,
     /// The mirror's configuration and phase, as published by the controller.
@@ -395,7 +395,7 @@ pub struct ComparisonContext<'a> {
 
 impl ComparisonContext<'_> {
     /// Creates the topics and partitions that exist only at the source.
-    pub async fn add_missing(&self, differences: &[Difference<'_>]) -> Result<Vec<MirrorIssue>> {
+    pub(crate) async fn add_missing(&self, differences: &[Difference<'_>]) -> Result<Vec<MirrorIssue>> {
         let missing = differences.iter().filter(|difference| matches!(difference, Difference::Missing(..)));
         let names: Vec<&str> = missing.map(Difference::name).collect();
         let described = requests::describe_configs(self.source, &names, None).await?;
@@ -501,7 +501,11 @@ impl ComparisonContext<'_> {
 }
 
 /// Returns the changes that give a local topic the source's configs, and the configs that cannot be mirrored.
-pub fn config_changes(node: &Node, topic: &Topic, theirs: &SourceConfigs) -> (ConfigChanges, Vec<String>) {
+pub(crate) fn config_changes(
+    node: &Node,
+    topic: &Topic,
+    theirs: &SourceConfigs,
+) -> (ConfigChanges, Vec<String>) {
     let replicas = topic.partitions.iter().flatten().map(|state| state.target().len()).min();
     changes_for(node, &topic.config, replicas.unwrap_or(1), theirs)
 }

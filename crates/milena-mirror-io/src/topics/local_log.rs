@@ -17,24 +17,24 @@ const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(10);
 const DOWNLOAD_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Consecutive batches of a log.
-pub struct LocalBatches {
+pub(crate) struct LocalBatches {
     pub bytes: Bytes,
     /// The producer ID and offsets of each aborted transaction among them.
     pub aborted: Vec<(i64, Range<i64>)>,
 }
 
 /// Returns the log start offset. Until the manifest is read, any record may be in the bucket.
-pub fn start(replica: &Partition) -> i64 {
+pub(crate) fn start(replica: &Partition) -> i64 {
     replica.earliest_offset().map_or(0, |found| found.offset)
 }
 
 /// Returns the offset after the last of these batches.
-pub fn end_of(batches: &[u8]) -> Option<i64> {
+pub(crate) fn end_of(batches: &[u8]) -> Option<i64> {
     Batches::new(batches).flatten().last().map(|batch| batch.header.next_offset())
 }
 
 /// Reads the first batches within `offsets`: up to `max_bytes`, unless the first batch is larger.
-pub async fn read(replica: &Partition, offsets: Range<i64>, max_bytes: usize) -> Result<LocalBatches> {
+pub(crate) async fn read(replica: &Partition, offsets: Range<i64>, max_bytes: usize) -> Result<LocalBatches> {
     let on_disk = block_in_place(|| read_disk(replica, &offsets, max_bytes));
     // Check after the read, because a tiered segment can leave the disk at any time.
     if offsets.start >= replica.reader().log_start_offset() {

@@ -38,7 +38,7 @@ const PEER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The log of one partition.
 #[derive(Clone, Copy)]
-pub enum Log<'a> {
+pub(crate) enum Log<'a> {
     /// A log on a broker of the source cluster.
     Source(&'a Cluster, PartitionLeader<'a>),
     /// A log on another broker of this cluster.
@@ -49,7 +49,7 @@ pub enum Log<'a> {
 
 /// A partition and its leader.
 #[derive(Clone, Copy)]
-pub struct PartitionLeader<'a> {
+pub(crate) struct PartitionLeader<'a> {
     /// Name of the topic.
     pub topic: &'a str,
     /// ID of the topic, or nil if the cluster has no topic IDs.
@@ -66,7 +66,7 @@ fn leaderless(topic: &str, index: i32) -> Error {
 
 impl<'a> Log<'a> {
     /// Returns the log of a source partition.
-    pub fn at_source(
+    pub(crate) fn at_source(
         source: &'a Cluster,
         topic: &'a str,
         listed: &SourceTopic,
@@ -82,7 +82,7 @@ impl<'a> Log<'a> {
 
     /// Returns a handle to the leader's log of a partition in this cluster. `own` is this broker's replica,
     /// if it has one.
-    pub fn in_this_cluster(
+    pub(crate) fn in_this_cluster(
         peers: &'a Peers,
         topic: &'a Topic,
         index: i32,
@@ -113,12 +113,12 @@ impl<'a> Log<'a> {
     }
 
     /// Returns the log start offset.
-    pub async fn start(self) -> Result<i64> {
+    pub(crate) async fn start(self) -> Result<i64> {
         self.offset(EARLIEST).await
     }
 
     /// Returns the high watermark of a remote log, or the log end offset of this broker's log.
-    pub async fn end(self) -> Result<i64> {
+    pub(crate) async fn end(self) -> Result<i64> {
         self.offset(LATEST).await
     }
 
@@ -157,7 +157,11 @@ impl<'a> Log<'a> {
     }
 
     /// Passes the batches that contain these offsets to `show`, in order. Deleted offsets are skipped.
-    pub async fn read(self, mut offsets: Range<i64>, show: &mut (dyn FnMut(&[u8]) + Send)) -> Result<()> {
+    pub(crate) async fn read(
+        self,
+        mut offsets: Range<i64>,
+        show: &mut (dyn FnMut(&[u8]) + Send),
+    ) -> Result<()> {
         if !offsets.is_empty() {
             offsets.start = offsets.start.max(self.start().await?);
         }
@@ -177,7 +181,7 @@ impl<'a> Log<'a> {
 
     /// Compares this log with the source's. Reads this log's end offset first, so that a log that is being
     /// mirrored never appears to be ahead of the source.
-    pub async fn compare_with(self, theirs: Log<'_>) -> Result<Comparison> {
+    pub(crate) async fn compare_with(self, theirs: Log<'_>) -> Result<Comparison> {
         let (our_end, their_end) = (self.end().await?, theirs.end().await?);
         if our_end == 0 {
             let logs = LogEnds { our_end, their_end, likeness: LogMatch::Unknown };
@@ -193,7 +197,7 @@ impl<'a> Log<'a> {
 
     /// Compares the records of the two logs at the last [`COMPARED_OFFSETS`] offsets before `end`. Both logs
     /// must have reached `end`.
-    pub async fn compare_before(self, other: Log<'_>, end: i64) -> Result<LogMatch> {
+    pub(crate) async fn compare_before(self, other: Log<'_>, end: i64) -> Result<LogMatch> {
         let offsets = (end - COMPARED_OFFSETS).max(0)..end;
         let (mut ours, mut theirs) = (Vec::new(), Vec::new());
         self.read(offsets.clone(), &mut |batch| ours.extend_from_slice(batch)).await?;

@@ -25,33 +25,33 @@ const TOPIC: i8 = 2;
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Converts a string to the protocol's string type.
-pub fn text(text: &str) -> StrBytes {
+pub(crate) fn text(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
 }
 
 /// Converts a string to the protocol's topic name type.
-pub fn topic_name(name: &str) -> TopicName {
+pub(crate) fn topic_name(name: &str) -> TopicName {
     TopicName(text(name))
 }
 
 /// Returns the timeout for requests that change the source, in milliseconds.
-pub fn change_timeout_ms() -> i32 {
+pub(crate) fn change_timeout_ms() -> i32 {
     i32::try_from(CHANGE_TIMEOUT.as_millis()).unwrap_or(i32::MAX)
 }
 
 /// Converts a nonzero error code to an error about `what`.
-pub fn check(code: i16, message: Option<&str>, what: &str) -> Result<()> {
+pub(crate) fn check(code: i16, message: Option<&str>, what: &str) -> Result<()> {
     KafkaError::new(code, message)
         .map_or(Ok(()), |error| Err(Error::Refused { resource: Resource::Other(what.to_owned()), error }))
 }
 
 /// Returns whether a request may succeed if it is retried.
-pub fn is_transient(error: &Error) -> bool {
+pub(crate) fn is_transient(error: &Error) -> bool {
     error.is_retriable() || matches!(error, Error::Connect { .. } | Error::Lost { .. })
 }
 
 /// Returns the single result of a request for one resource.
-pub fn only<T>(responses: impl IntoIterator<Item = T>) -> Result<T> {
+pub(crate) fn only<T>(responses: impl IntoIterator<Item = T>) -> Result<T> {
     responses
         .into_iter()
         .next()
@@ -59,19 +59,19 @@ pub fn only<T>(responses: impl IntoIterator<Item = T>) -> Result<T> {
 }
 
 /// Lists all topics that the mirror's principal may describe.
-pub async fn list_topics(source: &Cluster) -> Result<Listing> {
+pub(crate) async fn list_topics(source: &Cluster) -> Result<Listing> {
     Ok(Listing::of(&source.metadata(&Topics::All).await?))
 }
 
 /// Builds a Metadata request for these topics.
-pub fn metadata_of<'a>(names: impl IntoIterator<Item = &'a str>, may_create: bool) -> MetadataRequest {
+pub(crate) fn metadata_of<'a>(names: impl IntoIterator<Item = &'a str>, may_create: bool) -> MetadataRequest {
     let topics =
         names.into_iter().map(|name| MetadataRequestTopic::default().with_name(Some(topic_name(name))));
     MetadataRequest::default().with_topics(Some(topics.collect())).with_allow_auto_topic_creation(may_create)
 }
 
 /// Returns each topic's configs, or the error for that topic. If `key` is set, only that config is requested.
-pub async fn describe_configs(
+pub(crate) async fn describe_configs(
     source: &Cluster,
     names: &[&str],
     key: Option<&'static str>,
@@ -102,20 +102,20 @@ pub async fn describe_configs(
 }
 
 /// Returns the configs of one topic.
-pub async fn configs_of(source: &Cluster, name: &str) -> Result<SourceConfigs> {
+pub(crate) async fn configs_of(source: &Cluster, name: &str) -> Result<SourceConfigs> {
     only(describe_configs(source, &[name], None).await?.into_values())?
 }
 
 /// Returns whether the source is a Milena cluster that syncs the topic with this cluster. Mirroring it would
 /// create a loop.
-pub async fn mirrors_this_cluster(source: &Cluster, name: &str, our_id: &str) -> Result<bool> {
+pub(crate) async fn mirrors_this_cluster(source: &Cluster, name: &str, our_id: &str) -> Result<bool> {
     let response = describe_configs(source, &[name], Some(PEER_SETTING)).await?;
     let mut peers = response.values().flatten().filter_map(|settings| settings.0.get(PEER_SETTING));
     Ok(peers.any(|peer| peer.value.contains(our_id)))
 }
 
 /// Changes a topic's configs at the source. `now` holds the topic's current configs there.
-pub async fn alter_configs(
+pub(crate) async fn alter_configs(
     source: &Cluster,
     name: &str,
     (now, changes): (&SourceConfigs, &ConfigChanges),
@@ -159,7 +159,7 @@ pub async fn alter_configs(
 }
 
 /// Creates a topic.
-pub async fn create_topic(source: &Cluster, topic: CreatableTopic, validate_only: bool) -> Result<()> {
+pub(crate) async fn create_topic(source: &Cluster, topic: CreatableTopic, validate_only: bool) -> Result<()> {
     let request = CreateTopicsRequest::default()
         .with_topics(vec![topic])
         .with_timeout_ms(change_timeout_ms())
@@ -169,7 +169,7 @@ pub async fn create_topic(source: &Cluster, topic: CreatableTopic, validate_only
 }
 
 /// Increases a topic's partition count.
-pub async fn grow_topic(source: &Cluster, name: &str, count: i32, validate_only: bool) -> Result<()> {
+pub(crate) async fn grow_topic(source: &Cluster, name: &str, count: i32, validate_only: bool) -> Result<()> {
     let topic =
         CreatePartitionsTopic::default().with_name(topic_name(name)).with_count(count).with_assignments(None);
     let request = CreatePartitionsRequest::default()

@@ -42,7 +42,7 @@ const READ_COMMITTED: i8 = 1;
 /// The offsets at which the source will write the markers of transactions that were open at cutover. The
 /// local log fills these consecutive offsets with placeholder batches, so that later records get the same
 /// offsets in both clusters.
-pub struct ReservedOffsets {
+pub(crate) struct ReservedOffsets {
     offsets: Range<i64>,
     transactions: Vec<Carried>,
 }
@@ -51,7 +51,7 @@ impl ReservedOffsets {
     /// Finds the local log's run of consecutive placeholder batches that contains offset `source_end` or ends
     /// just before it. `source_end` is the source's log end offset. Returns `None` if there are no such
     /// batches.
-    pub async fn around(replica: &Partition, source_end: i64) -> Result<Option<ReservedOffsets>> {
+    pub(crate) async fn around(replica: &Partition, source_end: i64) -> Result<Option<ReservedOffsets>> {
         let (mut offsets, mut placeholders) = (source_end..source_end, Vec::new());
         while let Some(placeholder) = placeholder_at(replica, offsets.start - 1).await? {
             offsets.start -= 1;
@@ -67,7 +67,7 @@ impl ReservedOffsets {
     }
 
     /// Ends each transaction at the source as soon as it has ended here, and returns when all have.
-    pub async fn end_at_source(
+    pub(crate) async fn end_at_source(
         &mut self,
         replica: &Partition,
         source: &Cluster,
@@ -103,7 +103,7 @@ impl ReservedOffsets {
 
     /// Checks that the source's log has only transaction markers at the offsets reserved for them, and that
     /// each marker has the same outcome (commit or abort) as in this cluster.
-    pub async fn check_outcomes(&self, source: Log<'_>) -> std::result::Result<(), WriterError> {
+    pub(crate) async fn check_outcomes(&self, source: Log<'_>) -> std::result::Result<(), WriterError> {
         let (filled, mut batches) =
             (self.offsets.start..self.offsets.end.min(source.end().await?), Vec::new());
         source.read(filled.clone(), &mut |batch| batches.extend_from_slice(batch)).await?;
@@ -198,7 +198,7 @@ async fn transactional_id(source: &Cluster, placeholder: &Placeholder) -> Result
 }
 
 /// Returns the first offset of the oldest transaction that is open in a partition of the source.
-pub async fn first_open_offset(source: &Cluster, place: PartitionLeader<'_>) -> Result<Option<i64>> {
+pub(crate) async fn first_open_offset(source: &Cluster, place: PartitionLeader<'_>) -> Result<Option<i64>> {
     // Read the end offset before the last stable offset. In the opposite order, a transaction marker that
     // arrives between the two requests would make it seem that a transaction is open.
     let end = Log::Source(source, place).end().await?;

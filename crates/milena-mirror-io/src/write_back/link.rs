@@ -36,14 +36,14 @@ const MAX_CONCURRENT_STEPS: usize = 256;
 /// Target size in bytes of all requests to one broker in one round trip.
 const ROUND_BYTES: usize = 8 << 20;
 /// Time for which the source's topic metadata is cached for all writers.
-pub const METADATA_CACHE_TIME: Duration = Duration::from_secs(1);
+pub(crate) const METADATA_CACHE_TIME: Duration = Duration::from_secs(1);
 /// The last Produce version that does not implicitly add partitions to a transaction. It identifies topics by name.
-pub const PRODUCE_VERSION: i16 = 11;
+pub(crate) const PRODUCE_VERSION: i16 = 11;
 /// The first Produce version that identifies topics by ID.
 const PRODUCE_BY_ID_VERSION: i16 = 13;
 
 /// The access to the source that the write-back tasks of all partitions share.
-pub struct WriteBackLink {
+pub(crate) struct WriteBackLink {
     /// The mirror whose source the records are written back to.
     pub mirror: Arc<Mirror>,
     /// Limits how many partitions write records back to the source at the same time. A partition's task holds
@@ -89,7 +89,7 @@ impl Job {
 
 impl WriteBackLink {
     /// Creates the shared access to the source. Connections are opened on demand.
-    pub fn new(mirror: Arc<Mirror>) -> WriteBackLink {
+    pub(crate) fn new(mirror: Arc<Mirror>) -> WriteBackLink {
         let steps = Semaphore::new(MAX_CONCURRENT_STEPS);
         WriteBackLink {
             mirror,
@@ -101,7 +101,7 @@ impl WriteBackLink {
     }
 
     /// Returns the source's topics, from the cache if they were requested at most `age` before this call.
-    pub async fn listing(&self, source: &Cluster, age: Duration) -> Result<Arc<Listing>> {
+    pub(crate) async fn listing(&self, source: &Cluster, age: Duration) -> Result<Arc<Listing>> {
         let called = Instant::now();
         let mut known = self.listing.lock().await;
         if let Some((_, listing)) = known.as_ref().filter(|(since, _)| called - *since <= age) {
@@ -115,7 +115,7 @@ impl WriteBackLink {
 
     /// Returns whether the source cluster has its own mirror that syncs `topic` with this cluster. Writing
     /// records back would then create a loop.
-    pub async fn is_loop(&self, source: &Cluster, topic: &str) -> Result<bool> {
+    pub(crate) async fn is_loop(&self, source: &Cluster, topic: &str) -> Result<bool> {
         let response = {
             let mut loops = self.loops.lock();
             let known = loops.entry(topic.to_owned()).or_insert_with(|| (Instant::now(), Arc::default()));
@@ -129,13 +129,13 @@ impl WriteBackLink {
     }
 
     /// Produces batches in order, and returns the offset of each.
-    pub async fn produce(&self, place: PartitionLeader<'_>, batches: Vec<Bytes>) -> Vec<Result<i64>> {
+    pub(crate) async fn produce(&self, place: PartitionLeader<'_>, batches: Vec<Bytes>) -> Vec<Result<i64>> {
         self.submit(place, batches, Delivery::Sequenced).await
     }
 
     /// Produces batches of several producers in one round trip, and returns the offset of the last one. After an error the
     /// source has a prefix of the batches.
-    pub async fn produce_chain(&self, place: PartitionLeader<'_>, batches: Vec<Bytes>) -> Result<i64> {
+    pub(crate) async fn produce_chain(&self, place: PartitionLeader<'_>, batches: Vec<Bytes>) -> Result<i64> {
         self.submit(place, batches, Delivery::Chained).await.pop().unwrap_or_else(|| Err(no_response()))
     }
 
@@ -168,7 +168,7 @@ fn no_response() -> Error {
 }
 
 /// Checks that the topics still have these IDs. A request that names a topic would also reach a re-created topic.
-pub async fn check_topic_ids(connection: &Connection, topics: BTreeMap<&str, Uuid>) -> Result<()> {
+pub(crate) async fn check_topic_ids(connection: &Connection, topics: BTreeMap<&str, Uuid>) -> Result<()> {
     if topics.values().all(Uuid::is_nil) {
         return Ok(());
     }
@@ -194,7 +194,7 @@ async fn produce_version(connection: &Connection, jobs: &[Job]) -> Result<i16> {
 }
 
 /// Builds a Produce request with one batch per partition.
-pub fn produce_request<'a>(
+pub(crate) fn produce_request<'a>(
     batches: impl Iterator<Item = (PartitionLeader<'a>, &'a Bytes)>,
 ) -> ProduceRequest {
     let mut topics = BTreeMap::<_, Vec<PartitionProduceData>>::new();
@@ -212,7 +212,7 @@ pub fn produce_request<'a>(
 }
 
 /// Returns the offset that the source assigned to a partition's batch.
-pub fn offset_in(response: &ProduceResponse, place: PartitionLeader<'_>) -> Result<i64> {
+pub(crate) fn offset_in(response: &ProduceResponse, place: PartitionLeader<'_>) -> Result<i64> {
     let PartitionLeader { topic, topic_id, index, .. } = place;
     let topics = response
         .responses

@@ -27,7 +27,7 @@ use crate::{
 const MIN_IN_SYNC: &str = "min.insync.replicas";
 
 /// Keeps the source's topics in sync with the local ones.
-pub struct TopicSync {
+pub(crate) struct TopicSync {
     mirror: Arc<Mirror>,
     peers: Arc<Peers>,
     settings: Rotation,
@@ -35,13 +35,13 @@ pub struct TopicSync {
 
 impl TopicSync {
     /// Creates the initial state.
-    pub fn new(mirror: Arc<Mirror>, peers: Arc<Peers>) -> TopicSync {
+    pub(crate) fn new(mirror: Arc<Mirror>, peers: Arc<Peers>) -> TopicSync {
         TopicSync { mirror, peers, settings: Rotation::default() }
     }
 
     /// Compares the local topics with the source's, and writes new topics, new partitions and config changes
     /// to the source.
-    pub async fn sync(&mut self, plan: &MirrorPlan) -> Result<MirrorFindings> {
+    pub(crate) async fn sync(&mut self, plan: &MirrorPlan) -> Result<MirrorFindings> {
         let source = self.mirror.source().await?;
         let listing = requests::list_topics(&source).await?;
         let image = self.mirror.node.view().image.clone();

@@ -23,7 +23,7 @@ use crate::topics::{
 
 /// The API version used for transaction requests and FindCoordinator. In later versions, the producer epoch
 /// can change with each transaction, and FindCoordinator takes a list of keys.
-pub const CLASSIC_VERSION: i16 = 3;
+pub(crate) const CLASSIC_VERSION: i16 = 3;
 const TRANSACTION_KEY: i8 = 1;
 const TRANSACTION_TIMEOUT_MS: i32 = 60_000;
 /// Maximum number of attempts of a request while the coordinator is still ending the previous transaction.
@@ -33,14 +33,14 @@ const BUSY_PAUSE: Duration = Duration::from_millis(2);
 
 /// The transactional producer that writes aborted transactions to one partition of the source, to fill
 /// offsets.
-pub struct Aborter {
+pub(crate) struct Aborter {
     id: TransactionalId,
     coordinator: i32,
     producer: Producer,
 }
 
 /// Returns whether a request should be retried because of `CONCURRENT_TRANSACTIONS`. If so, it pauses first.
-pub async fn is_busy(code: i16, attempts: &mut usize) -> bool {
+pub(crate) async fn is_busy(code: i16, attempts: &mut usize) -> bool {
     *attempts += 1;
     let is_busy = code == ResponseError::ConcurrentTransactions.code() && *attempts < BUSY_ATTEMPTS;
     if is_busy {
@@ -50,7 +50,7 @@ pub async fn is_busy(code: i16, attempts: &mut usize) -> bool {
 }
 
 /// Returns the source's broker that coordinates a transactional id.
-pub async fn find_coordinator(source: &Cluster, id: &str) -> Result<i32> {
+pub(crate) async fn find_coordinator(source: &Cluster, id: &str) -> Result<i32> {
     let request = FindCoordinatorRequest::default().with_key(text(id)).with_key_type(TRANSACTION_KEY);
     let found = source.ask_any(&request, CLASSIC_VERSION).await?;
     check(found.error_code, None, &format!("transactional id {id}")).map(|()| found.node_id.0)
@@ -60,7 +60,7 @@ impl Aborter {
     /// Initializes the producer at the source. The transactional id is derived from the partition, so this
     /// fences the brokers that led the local partition before. If one of them left a transaction open, the
     /// source aborts it, and the abort marker advances the source's end offset.
-    pub async fn begin(source: &Cluster, mirror: &str, place: PartitionLeader<'_>) -> Result<Aborter> {
+    pub(crate) async fn begin(source: &Cluster, mirror: &str, place: PartitionLeader<'_>) -> Result<Aborter> {
         let name = format!("milena-mirror.{mirror}.{}.{}", place.topic, place.index);
         let what = format!("transactional id {name}");
         let coordinator = find_coordinator(source, &name).await?;
@@ -80,7 +80,7 @@ impl Aborter {
     }
 
     /// Begins a transaction in the partition.
-    pub async fn add_partition(&self, source: &Cluster, place: PartitionLeader<'_>) -> Result<()> {
+    pub(crate) async fn add_partition(&self, source: &Cluster, place: PartitionLeader<'_>) -> Result<()> {
         check_topic_ids(&source.broker(place.leader).await?, [(place.topic, place.topic_id)].into()).await?;
         let topic = AddPartitionsToTxnTopic::default()
             .with_name(topic_name(place.topic))
@@ -102,7 +102,7 @@ impl Aborter {
     }
 
     /// Writes a batch in the transaction, and returns its offset.
-    pub async fn produce(
+    pub(crate) async fn produce(
         &mut self,
         source: &Cluster,
         place: PartitionLeader<'_>,
@@ -116,7 +116,7 @@ impl Aborter {
     }
 
     /// Aborts the transaction. The source writes the marker shortly after it responds.
-    pub async fn abort(&self, source: &Cluster) -> Result<()> {
+    pub(crate) async fn abort(&self, source: &Cluster) -> Result<()> {
         let request = EndTxnRequest::default()
             .with_transactional_id(self.id.clone())
             .with_producer_id(ProducerId(self.producer.id))

@@ -60,7 +60,7 @@ const MARKER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The write-back status of a partition.
 #[derive(Clone)]
-pub struct WriterStatus {
+pub(crate) struct WriterStatus {
     /// The source's log end offset, or `None` until it is known.
     pub end: Option<i64>,
     /// The last time at which the source had all records below the local last stable offset.
@@ -73,7 +73,7 @@ pub struct WriterStatus {
 }
 
 /// Why the write-back of a partition stops.
-pub enum WriterError {
+pub(crate) enum WriterError {
     /// A request failed. A retry may succeed, for example after an election at the source.
     Failed(Error),
     /// Write-back cannot proceed yet, for the given reason. The reason is reported only if retries keep
@@ -94,7 +94,7 @@ impl From<Error> for WriterError {
 }
 
 /// Writes one partition's records back to the source, during one leader epoch.
-pub struct Writer {
+pub(crate) struct Writer {
     /// The replica that is written back.
     pub replica: Arc<Partition>,
     link: Arc<WriteBackLink>,
@@ -116,7 +116,7 @@ struct Session<'a> {
 
 impl Writer {
     /// Creates a writer that has not contacted the source yet.
-    pub fn new(link: Arc<WriteBackLink>, topic: Arc<Topic>, replica: Arc<Partition>) -> Writer {
+    pub(crate) fn new(link: Arc<WriteBackLink>, topic: Arc<Topic>, replica: Arc<Partition>) -> Writer {
         let status =
             Mutex::new(WriterStatus { end: None, in_sync_at: Instant::now(), ready_in: None, trouble: None });
         Writer {
@@ -131,19 +131,19 @@ impl Writer {
 
     /// Returns whether this writer is still valid for `replica`: it was created for that replica, in the
     /// current leader epoch, and for the same source topic.
-    pub fn is_for(&self, topic: &Topic, replica: &Arc<Partition>) -> bool {
+    pub(crate) fn is_for(&self, topic: &Topic, replica: &Arc<Partition>) -> bool {
         Arc::ptr_eq(&self.replica, replica)
             && self.epoch == replica.state().leader_epoch
             && self.topic.origin == topic.origin
     }
 
     /// Returns the current status.
-    pub fn status(&self) -> WriterStatus {
+    pub(crate) fn status(&self) -> WriterStatus {
         self.status.lock().clone()
     }
 
     /// Writes records back until the task is aborted.
-    pub async fn run(self: Arc<Self>) {
+    pub(crate) async fn run(self: Arc<Self>) {
         let mut delays = RETRY_DELAYS.build();
         loop {
             let Err(stop) = self.write(&mut delays).await;
@@ -440,7 +440,7 @@ impl Writer {
     }
 }
 
-pub fn foreign_records_message(end: i64) -> String {
+pub(crate) fn foreign_records_message(end: i64) -> String {
     format!(
         "the source has records before offset {end} that did not come from this cluster: another client wrote \
          there, or the source repeated a transaction marker when its coordinator moved. Delete the topic at the source \

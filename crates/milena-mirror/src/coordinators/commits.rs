@@ -22,7 +22,7 @@ pub fn commit_token(producer: Producer) -> String {
 /// `there` is the current producer and state of the transactional id at the source, if the source reveals
 /// them. `resolutions` is the value of the annotation `milena.dev/resolve-commits`.
 #[must_use]
-pub fn decide_commit(
+pub(crate) fn decide_commit(
     here: &Transaction,
     there: Option<(Producer, State)>,
     resolutions: &str,
@@ -42,7 +42,7 @@ pub fn decide_commit(
 /// `token` identifies: true to commit, false to abort. Returns `None` if it requests neither or both.
 /// `resolutions` is the annotation's value.
 #[must_use]
-pub fn requested_outcome(token: &str, resolutions: &str) -> Option<bool> {
+pub(crate) fn requested_outcome(token: &str, resolutions: &str) -> Option<bool> {
     let is_requested = |outcome: &str| {
         let mut entries = resolutions.split(',').filter_map(|entry| entry.split_once('='));
         entries.any(|(key, value)| key.trim() == token && value.trim() == outcome)

@@ -25,7 +25,7 @@ pub struct OpenTransaction {
 impl OpenTransaction {
     /// Returns whether records with the producer id and epoch of `writer` belong to this transaction. The
     /// transaction's epoch may be higher by one, because the decision to commit or abort can bump it.
-    pub fn ends_records_of(&self, writer: Producer) -> bool {
+    pub(crate) fn ends_records_of(&self, writer: Producer) -> bool {
         let is_raised = self.state.is_ending() && writer.epoch.checked_add(1) == Some(self.producer.epoch);
         writer.id == self.producer.id && (writer.epoch == self.producer.epoch || is_raised)
     }

@@ -108,7 +108,7 @@ fn is_mirrored(topic: &Topic, index: i32) -> bool {
 ///
 /// # Errors
 /// Returns an issue that explains why the topic stays local and what to do.
-pub fn check_claim(here: &Topic, there: &SourceTopic, logs: &[LogEnds]) -> Result<(), MirrorIssue> {
+pub(crate) fn check_claim(here: &Topic, there: &SourceTopic, logs: &[LogEnds]) -> Result<(), MirrorIssue> {
     let name = &here.name;
     let advice =
         format!("The topic stays local. Delete it here to mirror it, or add \"!{name}\" to spec.topics");

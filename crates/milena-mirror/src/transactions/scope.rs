@@ -11,7 +11,7 @@ pub fn is_local(name: &str, is_mirrored: impl Fn(&str) -> bool) -> bool {
 
 /// Returns whether a transaction with these partitions involves the source cluster, because it includes a
 /// mirrored topic or group offsets.
-pub fn concerns_source(partitions: &Topics, is_mirrored: impl Fn(&str) -> bool) -> bool {
+pub(crate) fn concerns_source(partitions: &Topics, is_mirrored: impl Fn(&str) -> bool) -> bool {
     partitions.keys().any(|name| !is_local(name, &is_mirrored))
 }
 

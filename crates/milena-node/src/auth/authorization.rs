@@ -28,7 +28,8 @@ use milena_net::Peer;
 use tokio::runtime::Handle;
 
 use crate::audit::AuditLog;
-pub use kubernetes::{RbacAuthorizer, RbacGrants};
+pub use kubernetes::RbacAuthorizer;
+pub(crate) use kubernetes::RbacGrants;
 
 /// The authorizer of one broker.
 #[derive(Default)]
@@ -50,7 +51,7 @@ struct AuthorizationConfig {
 
 /// A connection's cache of its client's permissions.
 #[derive(Debug, Default)]
-pub struct CachedPermissions(ArcSwapOption<ClientPermissions>);
+pub(crate) struct CachedPermissions(ArcSwapOption<ClientPermissions>);
 
 /// A snapshot of a client's permissions.
 #[derive(Clone, Debug, Default)]
@@ -92,7 +93,7 @@ pub fn unauthorized(kind: AclResourceType) -> Refusal {
 impl Authorizer {
     /// Creates an authorizer that records denials in `audit_log`. It allows everything until authorization is
     /// configured.
-    pub fn new(audit_log: Arc<AuditLog>) -> Authorizer {
+    pub(crate) fn new(audit_log: Arc<AuditLog>) -> Authorizer {
         Authorizer { audit_log, ..Authorizer::default() }
     }
 

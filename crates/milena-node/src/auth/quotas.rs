@@ -88,7 +88,7 @@ struct ClientQuotas {
 
 impl QuotaBuckets {
     /// Creates an empty set of meters. Throttle time is reported in total and by client.
-    pub fn new(metrics: &Metrics) -> QuotaBuckets {
+    pub(crate) fn new(metrics: &Metrics) -> QuotaBuckets {
         QuotaBuckets {
             begun: Instant::now(),
             shared: Mutex::default(),
@@ -226,19 +226,6 @@ impl QuotaUsage {
             known
         });
         known.quotas.iter().find(|known| known.quota == quota).cloned()
-    }
-
-    /// Records usage and returns the throttle time, during which the connection is not read.
-    pub fn spend(
-        &self,
-        rates: &QuotaBuckets,
-        users: &Arc<Users>,
-        peer: &Peer,
-        client: &str,
-        used: &[(Quota, f64)],
-    ) -> Duration {
-        let record = |&(quota, amount)| Some(self.quota(rates, users, peer, client, quota)?.record(amount));
-        self.throttle(rates, used.iter().filter_map(record).max().unwrap_or_default())
     }
 
     /// Stops reading the connection for at least `time` after the current request. Returns that time as a

@@ -52,7 +52,7 @@ pub struct MemoryPool {
 impl MemoryPool {
     /// Creates a pool for requests of up to `request_limit` bytes. The pool is 1.5 times that size, so that
     /// one request cannot fill it.
-    pub fn new(request_limit: usize) -> Arc<MemoryPool> {
+    pub(crate) fn new(request_limit: usize) -> Arc<MemoryPool> {
         let total_limit = request_limit.saturating_add(request_limit / 2);
         Arc::new(MemoryPool { request_limit, total_limit, used: AtomicUsize::new(0) })
     }

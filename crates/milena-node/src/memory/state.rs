@@ -34,7 +34,7 @@ impl ClientState {
         [ClientState::Producers, ClientState::Transactions, ClientState::Groups];
 
     /// Returns the estimated memory of producer, transaction and group state together, in bytes.
-    pub fn total_bytes() -> usize {
+    pub(crate) fn total_bytes() -> usize {
         ClientState::ALL.into_iter().map(ClientState::used_bytes).sum()
     }
 
@@ -66,7 +66,7 @@ impl ClientState {
     }
 
     /// Returns whether 3/4 of this budget or of the combined budget are in use.
-    pub fn is_nearly_full(self) -> bool {
+    pub(crate) fn is_nearly_full(self) -> bool {
         let budgets = process_budgets();
         budgets.state_bytes().is_some_and(|limit| {
             self.used_bytes() >= limit / 4 * 3

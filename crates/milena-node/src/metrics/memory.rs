@@ -22,7 +22,7 @@ pub struct MemoryMetrics {
 
 impl MemoryMetrics {
     /// Creates the metrics and adds them to `registry`.
-    pub fn register(registry: &mut Registry) -> MemoryMetrics {
+    pub(crate) fn register(registry: &mut Registry) -> MemoryMetrics {
         let metrics = MemoryMetrics::default();
         let help = "Estimated memory of requests in progress, and of producer, transaction and group state";
         registry.register("memory_used_bytes", help, metrics.used.clone());

@@ -19,7 +19,7 @@ pub struct ZoneLayout {
 
 impl ZoneLayout {
     /// Derives the zones from the perspective of `broker`.
-    pub fn of(image: &ClusterImage, broker: i32) -> ZoneLayout {
+    pub(crate) fn of(image: &ClusterImage, broker: i32) -> ZoneLayout {
         let racks: BTreeSet<&Arc<str>> = image.brokers.values().filter_map(|one| one.rack.as_ref()).collect();
         ZoneLayout {
             clients: image.zones.clone(),

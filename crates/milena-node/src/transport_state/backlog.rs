@@ -30,17 +30,17 @@ pub(super) struct BacklogDetector {
 }
 
 impl BacklogDetector {
-    pub fn is_bypassing(&self, now_ms: i64) -> bool {
+    pub(crate) fn is_bypassing(&self, now_ms: i64) -> bool {
         now_ms < self.bypass_until_ms
     }
 
-    pub fn on_completion(&mut self, now_ms: i64) {
+    pub(crate) fn on_completion(&mut self, now_ms: i64) {
         self.last_completion_ms = now_ms;
     }
 
     /// Handles a request whose oldest batch starts at `timestamp`. Returns whether a bypass starts, because the
     /// producer is more than `limit_ms` behind.
-    pub fn on_request(&mut self, now_ms: i64, timestamp: i64, limit_ms: i64) -> bool {
+    pub(crate) fn on_request(&mut self, now_ms: i64, timestamp: i64, limit_ms: i64) -> bool {
         let previous_ms = std::mem::replace(&mut self.last_request_ms, now_ms);
         let released_ms = self.last_completion_ms.max(previous_ms);
         let change_ms = (released_ms - previous_ms) - (now_ms - released_ms);

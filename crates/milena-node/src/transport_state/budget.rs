@@ -19,7 +19,7 @@ pub struct Reserved {
 
 impl Budget {
     /// Creates a budget of `limit` bytes.
-    pub fn new(limit: usize) -> Budget {
+    pub(crate) fn new(limit: usize) -> Budget {
         Budget { limit, free: Arc::new(Semaphore::new(limit)) }
     }
 
@@ -29,12 +29,12 @@ impl Budget {
     }
 
     /// Waits until `bytes` are free, and reserves them.
-    pub async fn reserve(&self, bytes: usize) -> Reserved {
+    pub(crate) async fn reserve(&self, bytes: usize) -> Reserved {
         Reserved { _permit: self.free.clone().acquire_many_owned(self.permits(bytes)).await.ok() }
     }
 
     /// Reserves `bytes` if they are free.
-    pub fn try_reserve(&self, bytes: usize) -> Option<Reserved> {
+    pub(crate) fn try_reserve(&self, bytes: usize) -> Option<Reserved> {
         let permit = self.free.clone().try_acquire_many_owned(self.permits(bytes)).ok()?;
         Some(Reserved { _permit: Some(permit) })
     }

@@ -279,7 +279,7 @@ pub struct Queue {
 
 impl Queue {
     /// Creates an empty queue.
-    pub fn new(limit_bytes: usize) -> Queue {
+    pub(crate) fn new(limit_bytes: usize) -> Queue {
         let (sender, receiver) = mpsc::unbounded_channel();
         Queue { budget: Budget::new(limit_bytes), sender, receiver: Mutex::new(Some(receiver)) }
     }

@@ -125,7 +125,7 @@ async fn linger(due: Instant, stopping: &mut watch::Receiver<bool>) {
 }
 
 /// Forwards the admitted requests. Never returns.
-pub async fn run(peers: &Arc<Peers>) {
+pub(crate) async fn run(peers: &Arc<Peers>) {
     let (node, queue, cache) = (&*peers.node, &peers.node.transport.queue, &peers.node.transport.cache);
     let Some(mut requests) = queue.receiver.lock().take() else { return };
     let mut links = Links { peers, by_leader: HashMap::new(), tasks: JoinSet::new() };

@@ -13,7 +13,7 @@ use uuid::Uuid;
 const MAX_CONCURRENT_DELETIONS: usize = 16;
 
 /// Deletes the old objects of all brokers while this is the first live broker. Never returns.
-pub async fn delete_old_objects(node: &Node, bucket: &Bucket) {
+pub(crate) async fn delete_old_objects(node: &Node, bucket: &Bucket) {
     let mut listed = HashSet::new();
     loop {
         sleep(node.config().transport_retention).await;

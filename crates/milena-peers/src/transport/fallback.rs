@@ -18,12 +18,12 @@ const MIN_HOLD: Duration = Duration::from_millis(500);
 const MAX_HOLD: Duration = Duration::from_secs(16);
 
 /// Fails while the bucket is avoided.
-pub fn check(node: &Node) -> Result<(), TransportError> {
+pub(crate) fn check(node: &Node) -> Result<(), TransportError> {
     if node.transport.failure.borrow().is_some() { Err(TransportError::FallenBack) } else { Ok(()) }
 }
 
 /// Avoids the bucket from now on, if `error` shows that it is failing.
-pub fn record(node: &Node, error: &TransportError) {
+pub(crate) fn record(node: &Node, error: &TransportError) {
     let is_failing = matches!(
         error,
         TransportError::Bucket(_)
@@ -39,14 +39,14 @@ pub fn record(node: &Node, error: &TransportError) {
 /// Watches the delay that clients see, from a request's arrival to its results. A bucket can meet every timeout
 /// and still be too slow, because a request waits for memory, for other uploads, for a write and for a read.
 #[derive(Default)]
-pub struct DelayMonitor {
+pub(crate) struct DelayMonitor {
     late_since: Option<Instant>,
 }
 
 impl DelayMonitor {
     /// Handles a request that has succeeded. Falls back once all requests have been late for a whole timeout. A
     /// stalled replica does not cause that, because the requests that it delayed complete together.
-    pub fn on_success(&mut self, node: &Node, arrived_at: Instant) {
+    pub(crate) fn on_success(&mut self, node: &Node, arrived_at: Instant) {
         let config = node.config();
         if arrived_at.elapsed() <= config.transport_linger + config.transport_timeout {
             self.late_since = None;
@@ -57,7 +57,7 @@ impl DelayMonitor {
 }
 
 /// Probes the bucket whenever it is avoided, and ends the fallback once it works. Never returns.
-pub async fn recover(node: &Node) {
+pub(crate) async fn recover(node: &Node) {
     let failure = &node.transport.failure;
     let mut failures = failure.subscribe();
     let (mut hold, mut recovered_at) = (MIN_HOLD, None::<Instant>);

@@ -41,7 +41,7 @@ pub(super) struct Section {
 
 impl Section {
     /// Returns the replica and the size of each batch.
-    pub fn batches(&self) -> impl Iterator<Item = &(Arc<Partition>, usize)> {
+    pub(crate) fn batches(&self) -> impl Iterator<Item = &(Arc<Partition>, usize)> {
         self.requests.iter().flat_map(|(_, request)| &request.batches)
     }
 

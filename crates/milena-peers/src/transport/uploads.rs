@@ -19,7 +19,7 @@ const MIN_WINDOW: usize = 2;
 const SLOW_DIVISOR: u32 = 4;
 
 /// The objects that are waiting or being written. `T` is passed through with each object.
-pub struct Uploads<'a, T> {
+pub(crate) struct Uploads<'a, T> {
     node: &'a Node,
     waiting: VecDeque<(Bytes, T)>,
     running: FuturesOrdered<BoxFuture<'a, Finished<T>>>,
@@ -36,7 +36,7 @@ struct Finished<T> {
 }
 
 impl<'a, T: Send + 'a> Uploads<'a, T> {
-    pub fn new(node: &'a Node) -> Self {
+    pub(crate) fn new(node: &'a Node) -> Self {
         Uploads {
             node,
             waiting: VecDeque::new(),
@@ -46,12 +46,12 @@ impl<'a, T: Send + 'a> Uploads<'a, T> {
         }
     }
 
-    pub fn push(&mut self, object: (Bytes, T)) {
+    pub(crate) fn push(&mut self, object: (Bytes, T)) {
         self.waiting.push_back(object);
     }
 
     /// Waits for the oldest upload, whose object is `None` if it failed. This method is cancel safe.
-    pub async fn next(&mut self) -> Option<(Option<TransportObject>, T)> {
+    pub(crate) async fn next(&mut self) -> Option<(Option<TransportObject>, T)> {
         self.fill_window();
         let Finished { object, attached, bytes, took } = self.running.next().await?;
         self.running_bytes -= bytes;

@@ -3,7 +3,7 @@
 use bytes::{Bytes, BytesMut};
 
 use crate::api::ApiRequest;
-use crate::{decode_request, encode_response};
+use crate::{codec::encode_response, decode_request};
 
 mod requests;
 mod responses;

@@ -36,12 +36,12 @@ pub struct Reader(Bytes);
 
 impl Reader {
     /// Creates a reader at the start of `body`.
-    pub fn new(body: Bytes) -> Self {
+    pub(crate) fn new(body: Bytes) -> Self {
         Self(body)
     }
 
     /// Returns the number of unread bytes.
-    pub fn remaining(&self) -> usize {
+    pub(crate) fn remaining(&self) -> usize {
         self.0.len()
     }
 
@@ -133,7 +133,7 @@ pub struct Writer<'a, B>(&'a mut B);
 
 impl<'a, B: ByteBufMut> Writer<'a, B> {
     /// Creates a writer that appends to `buffer`.
-    pub fn new(buffer: &'a mut B) -> Self {
+    pub(crate) fn new(buffer: &'a mut B) -> Self {
         Self(buffer)
     }
 

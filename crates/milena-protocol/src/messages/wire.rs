@@ -81,7 +81,7 @@ impl Input {
     }
 
     #[inline(never)]
-    pub fn skip_tagged_fields(&mut self) -> Result<(), WireError> {
+    pub(crate) fn skip_tagged_fields(&mut self) -> Result<(), WireError> {
         if self.is_flexible {
             head::skip_tagged_fields(&mut self.rest).map_err(|_| WireError::Short)
         } else {
@@ -90,7 +90,7 @@ impl Input {
     }
 
     /// Reads the next value.
-    pub fn value<T: Wire>(&mut self) -> Result<T, WireError> {
+    pub(crate) fn value<T: Wire>(&mut self) -> Result<T, WireError> {
         let mut value = T::default();
         value.read(self)?;
         Ok(value)
@@ -98,7 +98,7 @@ impl Input {
 
     /// Reads an array of structures that do not implement [`Wire`], calling `fields` for each. Returns `None`
     /// for a null array.
-    pub fn structures<T>(
+    pub(crate) fn structures<T>(
         &mut self,
         fields: impl Fn(&mut Input) -> Result<T, WireError>,
     ) -> Result<Option<Vec<T>>, WireError> {
@@ -113,7 +113,7 @@ impl Input {
 }
 
 impl Output {
-    pub fn new(version: i16, is_flexible: bool) -> Self {
+    pub(crate) fn new(version: i16, is_flexible: bool) -> Self {
         Self {
             frame: FrameWriter::default(),
             version,
@@ -123,7 +123,7 @@ impl Output {
     }
 
     /// Returns the encoded length of a value in a flexible version, or 0 if it cannot be encoded.
-    pub fn measure(value: &impl Wire, version: i16) -> usize {
+    pub(crate) fn measure(value: &impl Wire, version: i16) -> usize {
         let mut output = Self::new(version, true);
         value.write(&mut output);
         let length = output.into_frame().map_or(0, |frame| frame.pieces().map(|piece| piece.len()).sum());
@@ -131,7 +131,7 @@ impl Output {
     }
 
     /// Creates an output that starts with a flexible response header.
-    pub fn for_response(version: i16, correlation_id: i32) -> Self {
+    pub(crate) fn for_response(version: i16, correlation_id: i32) -> Self {
         let mut output = Self::new(version, true);
         output.put(&correlation_id.to_be_bytes());
         output.no_tagged_fields();
@@ -149,16 +149,16 @@ impl Output {
     }
 
     #[inline(never)]
-    pub fn no_tagged_fields(&mut self) {
+    pub(crate) fn no_tagged_fields(&mut self) {
         self.encoding.no_tags(self.frame.tail());
     }
 
-    pub fn value(&mut self, value: &impl Wire) {
+    pub(crate) fn value(&mut self, value: &impl Wire) {
         value.write(self);
     }
 
     /// Writes an array of structures that do not implement [`Wire`], calling `fields` for each.
-    pub fn structures<T>(&mut self, structures: &[T], fields: impl Fn(&mut Output, &T)) {
+    pub(crate) fn structures<T>(&mut self, structures: &[T], fields: impl Fn(&mut Output, &T)) {
         self.length(structures.len());
         for structure in structures {
             fields(self, structure);
@@ -166,12 +166,12 @@ impl Output {
         }
     }
 
-    pub fn into_frame(self) -> Result<ResponseFrame, EncodeError> {
+    pub(crate) fn into_frame(self) -> Result<ResponseFrame, EncodeError> {
         self.error.map_or_else(|| self.frame.into_frame(), Err)
     }
 
     /// Copies the encoded message to `buffer`. Fails if it contains a file range.
-    pub fn copy_to(self, buffer: &mut dyn BufMut) -> anyhow::Result<()> {
+    pub(crate) fn copy_to(self, buffer: &mut dyn BufMut) -> anyhow::Result<()> {
         let mut frame = self.into_frame()?;
         frame.advance(crate::frame::LENGTH_BYTES);
         for piece in frame.pieces() {

@@ -3,7 +3,7 @@
 
 /// The wire layout of an API's request body.
 #[derive(Debug)]
-pub struct Shape {
+pub(crate) struct Shape {
     /// The first version with compact lengths and tagged fields (KIP-482).
     pub(super) flexible_since: i16,
     pub(super) fields: &'static [Field],
@@ -11,7 +11,7 @@ pub struct Shape {
 
 /// A field of a request or of a nested structure.
 #[derive(Debug, Clone, Copy)]
-pub struct Field {
+pub(crate) struct Field {
     pub(super) name: &'static str,
     pub(super) kind: WireType,
     since: i16,
@@ -22,7 +22,7 @@ pub struct Field {
 
 /// The encoding of a field.
 #[derive(Debug, Clone, Copy)]
-pub enum WireType {
+pub(crate) enum WireType {
     /// A fixed number of bytes.
     Fixed(usize),
     /// A string: a 16-bit or compact length, followed by UTF-8.

@@ -37,15 +37,15 @@ impl<R: ApiRequest> Key for R {
 }
 
 /// Generates a valid request body from the random bytes in `entropy`.
-pub fn any_body(api_key: ApiKey, version: i16, entropy: &[u8]) -> Bytes {
+pub(crate) fn any_body(api_key: ApiKey, version: i16, entropy: &[u8]) -> Bytes {
     sample(shape_of(api_key as i16).unwrap(), version, entropy).into()
 }
 
-pub fn entropy() -> impl Strategy<Value = Vec<u8>> {
+pub(crate) fn entropy() -> impl Strategy<Value = Vec<u8>> {
     prop::collection::vec(any::<u8>(), 0..120)
 }
 
-pub fn run<S: Strategy>(cases: u32, strategy: &S, test: impl Fn(S::Value)) {
+pub(crate) fn run<S: Strategy>(cases: u32, strategy: &S, test: impl Fn(S::Value)) {
     let mut runner = TestRunner::new(Config { cases, failure_persistence: None, ..Config::default() });
     let outcome = runner.run(strategy, |value| {
         test(value);

@@ -16,7 +16,7 @@ pub enum MessageFormat {
 impl MessageFormat {
     /// Returns the magic byte.
     #[must_use]
-    pub const fn magic(self) -> i8 {
+    pub(crate) const fn magic(self) -> i8 {
         match self {
             Self::V0 => 0,
             Self::V1 => 1,
@@ -25,7 +25,7 @@ impl MessageFormat {
 
     /// Returns the format with this magic byte, if there is one.
     #[must_use]
-    pub const fn from_magic(magic: i8) -> Option<Self> {
+    pub(crate) const fn from_magic(magic: i8) -> Option<Self> {
         match magic {
             0 => Some(Self::V0),
             1 => Some(Self::V1),

@@ -15,7 +15,7 @@ const COVERED_FROM: usize = CRC_AT + 4;
 
 /// One legacy message. It may be a wrapper, whose value is a compressed message set.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Message<'a> {
+pub(crate) struct Message<'a> {
     /// The offset field. Inside a wrapper with magic 1, it is relative to the first inner message. A wrapper
     /// has the offset of its last inner message. Producers may send any value.
     pub offset: i64,
@@ -37,7 +37,7 @@ impl<'a> Message<'a> {
     ///
     /// # Errors
     /// Fails if the message is truncated or has an invalid length, magic, CRC or field.
-    pub fn parse(bytes: &'a [u8]) -> Result<(Self, usize), RecordsError> {
+    pub(crate) fn parse(bytes: &'a [u8]) -> Result<(Self, usize), RecordsError> {
         let size = entry_len(bytes)?;
         let entry =
             bytes.get(..size).ok_or(RecordsError::Incomplete { needed: size, available: bytes.len() })?;
@@ -74,7 +74,7 @@ impl<'a> Message<'a> {
 
     /// Returns the timestamp type, which is always `CreateTime` for magic 0.
     #[must_use]
-    pub fn timestamp_type(&self) -> TimestampType {
+    pub(crate) fn timestamp_type(&self) -> TimestampType {
         match self.format {
             MessageFormat::V0 => TimestampType::CreateTime,
             MessageFormat::V1 => self.attributes.timestamp_type(),
@@ -85,7 +85,7 @@ impl<'a> Message<'a> {
     ///
     /// # Errors
     /// [`RecordsError::TooLarge`] if a length does not fit the format.
-    pub fn write(&self, out: &mut Vec<u8>) -> Result<(), RecordsError> {
+    pub(crate) fn write(&self, out: &mut Vec<u8>) -> Result<(), RecordsError> {
         let start = out.len();
         out.extend_from_slice(&self.offset.to_be_bytes());
         // Placeholders for the length and CRC, which are filled in below.
@@ -142,14 +142,14 @@ fn length_field(size: usize) -> Result<i32, RecordsError> {
 /// An iterator over the messages of a message set. It does not decompress wrappers, and ends after the first
 /// error.
 #[derive(Debug, Clone)]
-pub struct MessageSet<'a> {
+pub(crate) struct MessageSet<'a> {
     rest: &'a [u8],
 }
 
 impl<'a> MessageSet<'a> {
     /// Creates an iterator over the messages in `bytes`.
     #[must_use]
-    pub const fn new(bytes: &'a [u8]) -> Self {
+    pub(crate) const fn new(bytes: &'a [u8]) -> Self {
         Self { rest: bytes }
     }
 }

@@ -2,8 +2,8 @@ use proptest::prelude::*;
 
 use super::{batch_at, produced, records_of};
 use crate::{
-    Attributes, Batch, BatchHeader, Compression, HEAD_LEN, HEADER_LEN, MIN_BATCH_LENGTH, NO_SEQUENCE,
-    RecordsError, TimestampType, entry_len, head_with, increment_sequence, restamped_header,
+    Attributes, Batch, BatchHeader, Compression, HEAD_LEN, HEADER_LEN, NO_SEQUENCE, RecordsError,
+    TimestampType, entry_len, head_with, header::MIN_BATCH_LENGTH, increment_sequence, restamped_header,
 };
 
 prop_compose! {

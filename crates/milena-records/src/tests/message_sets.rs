@@ -3,12 +3,12 @@ use crate::compression::{self, Lz4Header};
 use crate::legacy::{Message, MessageSet};
 use crate::{
     Attributes, Batch, BatchBuilder, Compression, Fault, KafkaError, MessageFormat, RecordsError,
-    TIMESTAMP_TYPE_BIT, down_convert, up_convert,
+    attributes::TIMESTAMP_TYPE_BIT, down_convert, up_convert,
 };
 
 /// An uncompressed message, either standalone or from inside a wrapper.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Inner {
+pub(crate) struct Inner {
     pub offset: i64,
     pub timestamp: i64,
     pub attributes: Attributes,
@@ -18,13 +18,13 @@ pub struct Inner {
 
 /// A message set with its wrappers decompressed.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Opened {
+pub(crate) struct Opened {
     /// Offset, attributes and timestamp of each wrapper.
     pub wrappers: Vec<(i64, Attributes, i64)>,
     pub inner: Vec<Inner>,
 }
 
-pub fn open(set: &[u8]) -> Opened {
+pub(crate) fn open(set: &[u8]) -> Opened {
     let mut opened = Opened { wrappers: Vec::new(), inner: Vec::new() };
     for message in MessageSet::new(set) {
         let message = message.unwrap();

@@ -1,8 +1,8 @@
 use super::{compressed, produced, records_of, with_header, with_records};
 use crate::{
     Attributes, Batch, BatchBuilder, BatchHeader, CONTROL_BIT, Compression, Fault, KafkaError, ProduceRules,
-    RecordFault, RecordsError, RefusedRecords, TIMESTAMP_TYPE_BIT, TRANSACTIONAL_BIT, TimestampType,
-    validate_produce,
+    RecordFault, RecordsError, RefusedRecords, TRANSACTIONAL_BIT, TimestampType,
+    attributes::TIMESTAMP_TYPE_BIT, validate_produce,
 };
 
 const NOW: i64 = 2000;

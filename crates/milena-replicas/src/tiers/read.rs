@@ -4,10 +4,11 @@
 
 use kafka_protocol::ResponseError;
 use milena_archive::tier::{Located, ReadRequest, TierError};
+use milena_isolation::watched;
 
 use crate::{
     FetchFrom, Fetched, FoundOffset, Partition, PartitionError, Reach, ReadLimits, empty_batches::Filter,
-    read::records_of, stalls::watched,
+    read::records_of,
 };
 
 impl Partition {

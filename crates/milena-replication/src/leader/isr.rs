@@ -159,7 +159,7 @@ impl Leader {
 
     /// Handles the outcome of writing a change from [`Leader::propose`]. Returns whether the high watermark
     /// advanced.
-    pub fn answered(&mut self, change: &Change, outcome: Outcome) -> bool {
+    pub(crate) fn answered(&mut self, change: &Change, outcome: Outcome) -> bool {
         if outcome == Outcome::Succeeded {
             return self.committed(&change.new);
         }
@@ -175,7 +175,7 @@ impl Leader {
 
     /// Applies a partition state that the control plane has stored, if it has the current leader epoch and a
     /// higher partition epoch. Returns whether the high watermark advanced.
-    pub fn committed(&mut self, state: &PartitionState) -> bool {
+    pub(crate) fn committed(&mut self, state: &PartitionState) -> bool {
         if state.leader_epoch != self.epoch() || state.partition_epoch <= self.state.partition_epoch {
             return false;
         }
@@ -213,7 +213,8 @@ impl Leader {
     }
 
     /// Returns whether an ISR change is pending.
-    pub fn has_pending_change(&self) -> bool {
+    #[cfg(test)]
+    pub(crate) fn has_pending_change(&self) -> bool {
         self.pending.is_some()
     }
 

@@ -11,7 +11,7 @@ use crate::{Dispute, Leader, LogView};
 
 /// A violated invariant. The variants are ordered from most to least severe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Violation {
+pub(crate) enum Violation {
     AcknowledgedLost,
     ReadableLost,
     TwoValues,
@@ -26,7 +26,7 @@ pub enum Violation {
 }
 
 impl Violation {
-    pub fn text(self) -> &'static str {
+    pub(crate) fn text(self) -> &'static str {
         match self {
             Violation::AcknowledgedLost => "an acknowledged record is missing from the current leader's log",
             Violation::ReadableLost => {
@@ -52,7 +52,7 @@ impl Violation {
     }
 
     /// Returns the letter that stands for this violation in the README's table.
-    pub fn letter(self) -> char {
+    pub(crate) fn letter(self) -> char {
         match self {
             Violation::AcknowledgedLost | Violation::WrongAcknowledged => 'L',
             Violation::ReadableLost | Violation::TwoValues | Violation::MemberLacks => 'V',
@@ -98,7 +98,7 @@ struct History {
 }
 
 #[derive(Debug)]
-pub struct Checker {
+pub(crate) struct Checker {
     seen: Vec<History>,
     /// Whether it is a violation if any electable replica lacks a committed record. If false, it is a
     /// violation only once that replica leads.
@@ -110,7 +110,7 @@ pub struct Checker {
 
 /// A snapshot of the records that each partition's ISR and ELR members have, taken before a fault or a state
 /// change.
-pub struct HeldSnapshot(Vec<Held>);
+pub(crate) struct HeldSnapshot(Vec<Held>);
 
 /// The records that the ISR and ELR members of one partition hold.
 struct Held {
@@ -125,14 +125,14 @@ fn at(offset: i64) -> usize {
 }
 
 impl Checker {
-    pub fn new(partitions: usize, brokers: usize, strict: bool) -> Checker {
+    pub(crate) fn new(partitions: usize, brokers: usize, strict: bool) -> Checker {
         let seen = || History { checked_up_to: vec![0; brokers], ..History::default() };
         let seen = (0..partitions).map(|_| seen()).collect();
         Checker { seen, strict, found: None, acknowledgements: 0, cuts: 0 }
     }
 
     /// Records a violation. If one step finds several, the most severe is kept.
-    pub fn find(&mut self, violation: Violation, what: String) {
+    pub(crate) fn find(&mut self, violation: Violation, what: String) {
         if self.found.as_ref().is_none_or(|(known, _)| violation < *known) {
             self.found = Some((violation, what));
         }
@@ -148,26 +148,26 @@ impl Checker {
 
     /// Allows the partition's latest offset to go backward, because etcd was restored while brokers were
     /// running.
-    pub fn allow_offset_regression(&mut self, partition: usize) {
+    pub(crate) fn allow_offset_regression(&mut self, partition: usize) {
         self.seen[partition].lenient = true;
     }
 
     /// Returns whether checking of the partition has stopped; see [`Checker::void_guarantees`].
-    pub fn is_void(&self, partition: usize) -> bool {
+    pub(crate) fn is_void(&self, partition: usize) -> bool {
         self.seen[partition].void
     }
 
     /// Stops checking the partition. Call this if, after an etcd restore, a broker has written a change on
     /// top of the outdated partition state. No guarantee holds from then on.
-    pub fn void_guarantees(&mut self, partition: usize) {
+    pub(crate) fn void_guarantees(&mut self, partition: usize) {
         self.seen[partition].void = true;
     }
 
-    pub fn found(&self) -> Option<&(Violation, String)> {
+    pub(crate) fn found(&self) -> Option<&(Violation, String)> {
         self.found.as_ref()
     }
 
-    pub fn wrote(&mut self, partition: usize, offset: i64, record: Record) {
+    pub(crate) fn wrote(&mut self, partition: usize, offset: i64, record: Record) {
         let other = self.seen[partition].written.insert((record.epoch, offset), record.value);
         if other.is_some() {
             let what = format!("partition {partition}, offset {offset}, {record:?}");
@@ -175,25 +175,25 @@ impl Checker {
         }
     }
 
-    pub fn copied(&mut self, partition: usize, offset: i64, record: Record) {
+    pub(crate) fn copied(&mut self, partition: usize, offset: i64, record: Record) {
         if self.seen[partition].written.get(&(record.epoch, offset)) != Some(&record.value) {
             let what = format!("partition {partition}, offset {offset}, {record:?}");
             self.record_in(partition, Violation::EpochsDiffer, what);
         }
     }
 
-    pub fn dropped(&mut self, partition: usize, log_start: i64) {
+    pub(crate) fn dropped(&mut self, partition: usize, log_start: i64) {
         let seen = &mut self.seen[partition];
         seen.kept_from = seen.kept_from.max(log_start);
     }
 
-    pub fn begins_to_lead(&mut self, broker: usize, partition: usize) {
+    pub(crate) fn begins_to_lead(&mut self, broker: usize, partition: usize) {
         self.seen[partition].checked_up_to[broker] = 0;
     }
 
     /// Checks that the records below a follower's high watermark, which consumers may read from it, match the
     /// committed records.
-    pub fn follows(&mut self, partition: usize, high_watermark: i64, log: &Log) {
+    pub(crate) fn follows(&mut self, partition: usize, high_watermark: i64, log: &Log) {
         let seen = &self.seen[partition];
         let differs = (log.log_start().max(seen.kept_from)..high_watermark).find(|offset| {
             let known = seen.records.get(at(*offset)).copied().flatten();
@@ -211,7 +211,7 @@ impl Checker {
 
     /// Checks that the records below a leader's high watermark match the committed records seen so far, and
     /// adds them to the partition's history.
-    pub fn serves(&mut self, broker: usize, partition: usize, store: &Store, nodes: &[Node]) {
+    pub(crate) fn serves(&mut self, broker: usize, partition: usize, store: &Store, nodes: &[Node]) {
         let Some(leader) = nodes[broker].leader(partition) else { return };
         let log = &nodes[broker].disk.logs[partition];
         let high_watermark = leader.high_watermark();
@@ -266,7 +266,7 @@ impl Checker {
 
     /// Checks that a record that is acknowledged to a producer is the committed record at its offset, and
     /// that no other broker has acknowledged records in its leader epoch.
-    pub fn acknowledges(&mut self, broker: usize, partition: usize, offset: i64, record: Record) {
+    pub(crate) fn acknowledges(&mut self, broker: usize, partition: usize, offset: i64, record: Record) {
         self.acknowledgements += 1;
         let seen = &mut self.seen[partition];
         let index = at(offset);
@@ -289,7 +289,7 @@ impl Checker {
 
     /// Returns whether the partition has a committed record that must not be lost. Records that retention has
     /// deleted, or that faults removed from every ISR and ELR member, do not count.
-    pub fn has_guaranteed_records(&self, partition: usize) -> bool {
+    pub(crate) fn has_guaranteed_records(&self, partition: usize) -> bool {
         let seen = &self.seen[partition];
         let kept = at(seen.kept_from.max(0));
         seen.records
@@ -300,7 +300,7 @@ impl Checker {
     }
 
     /// Takes a snapshot of the records that the ISR and ELR members hold.
-    pub fn before(&self, store: &Store, nodes: &[Node]) -> HeldSnapshot {
+    pub(crate) fn before(&self, store: &Store, nodes: &[Node]) -> HeldSnapshot {
         let held = |partition: usize| {
             let logs = || members_logs(store.true_state(partition), nodes, partition);
             let records = logs().flat_map(|log| {
@@ -313,7 +313,7 @@ impl Checker {
 
     /// Exempts from the durability guarantee the records that every ISR and ELR member has lost since the
     /// snapshot `before`.
-    pub fn excuse(&mut self, before: &HeldSnapshot, store: &Store, nodes: &[Node]) {
+    pub(crate) fn excuse(&mut self, before: &HeldSnapshot, store: &Store, nodes: &[Node]) {
         for (partition, (seen, before)) in self.seen.iter_mut().zip(&before.0).enumerate() {
             let state = store.true_state(partition);
             let end = logs_end(members_logs(state, nodes, partition));
@@ -342,7 +342,7 @@ impl Checker {
 
     /// Checks that the leader and every electable replica have all committed records. Returns a broker that
     /// lacks one, which happens only if a rule is disabled.
-    pub fn check(&mut self, store: &Store, nodes: &[Node]) -> Option<usize> {
+    pub(crate) fn check(&mut self, store: &Store, nodes: &[Node]) -> Option<usize> {
         let mut lacking = None;
         for partition in 0..self.seen.len() {
             if store.truth[partition].is_some() || self.seen[partition].void {

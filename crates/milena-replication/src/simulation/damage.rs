@@ -19,7 +19,7 @@ struct Stored {
 
 /// The damaged records. The logs keep their values, so that repairs can be checked.
 #[derive(Default)]
-pub struct Damage {
+pub(crate) struct Damage {
     /// `None` in runs without damage.
     rng: Option<Random>,
     records: Vec<Stored>,
@@ -27,25 +27,25 @@ pub struct Damage {
 }
 
 impl Damage {
-    pub fn new(seed: u64) -> Damage {
+    pub(crate) fn new(seed: u64) -> Damage {
         Damage { rng: Some(Random::new(!seed)), ..Damage::default() }
     }
 
     /// Ends the damage that has no good copy, as an administrator would.
-    pub fn clear(&mut self) {
+    pub(crate) fn clear(&mut self) {
         self.records.clear();
     }
 }
 
 impl World {
     /// Returns a record unless it is damaged.
-    pub fn intact_record(&self, broker: usize, partition: usize, offset: i64) -> Option<Record> {
+    pub(crate) fn intact_record(&self, broker: usize, partition: usize, offset: i64) -> Option<Record> {
         let record = self.nodes[broker].disk.logs[partition].record(offset)?;
         (!self.damage.records.contains(&Stored { broker, partition, offset, record })).then_some(record)
     }
 
     /// May damage a record, and tries to repair all damaged records from one random replica.
-    pub fn damage_and_repair(&mut self) {
+    pub(crate) fn damage_and_repair(&mut self) {
         let Some(rng) = &mut self.damage.rng else { return };
         let (broker, source) = (rng.below(self.nodes.len()), rng.below(self.nodes.len()));
         let partition = rng.below(self.partitions);

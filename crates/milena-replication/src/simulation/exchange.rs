@@ -12,13 +12,17 @@ use crate::{
 
 impl World {
     /// Sends a produce request to a broker, which may not be the leader.
-    pub fn produce(&mut self, broker: usize, partition: usize, acks_all: bool) {
+    pub(crate) fn produce(&mut self, broker: usize, partition: usize, acks_all: bool) {
         self.values += 1;
         self.append(broker, Write { partition, value: self.values, acks_all, reference: None });
     }
 
     /// Appends a record if the broker is the leader.
-    pub fn append(&mut self, broker: usize, Write { partition, value, acks_all: all, reference }: Write) {
+    pub(crate) fn append(
+        &mut self,
+        broker: usize,
+        Write { partition, value, acks_all: all, reference }: Write,
+    ) {
         let now_ms = self.now + self.nodes[broker].skew;
         let node = &mut self.nodes[broker];
         if node.full {
@@ -57,7 +61,7 @@ impl World {
     }
 
     /// Sends a fetch for each partition that the broker follows.
-    pub fn fetch_all(&mut self, broker: usize) {
+    pub(crate) fn fetch_all(&mut self, broker: usize) {
         let now = self.now;
         let node = &mut self.nodes[broker];
         let process = node.process.as_mut().unwrap();
@@ -76,7 +80,7 @@ impl World {
     }
 
     /// Sends the broker's due ISR changes, in one batch or individually.
-    pub fn propose(&mut self, broker: usize) {
+    pub(crate) fn propose(&mut self, broker: usize) {
         let now = self.now;
         let beliefs: Vec<PeerHealth> = (0..self.nodes.len()).map(|other| self.belief(other)).collect();
         let node = &mut self.nodes[broker];
@@ -111,7 +115,7 @@ impl World {
     }
 
     /// Times out the broker's overdue ISR changes. Their outcome is unknown.
-    pub fn time_out_patches(&mut self, broker: usize) {
+    pub(crate) fn time_out_patches(&mut self, broker: usize) {
         let now = self.now;
         let process = self.process(broker);
         let over: Vec<Patch> = process.patches.extract_if(.., |patch| patch.until <= now).collect();
@@ -146,7 +150,7 @@ impl World {
     }
 
     /// Randomly syncs logs, checkpoints the high watermarks, and applies retention.
-    pub fn flush_and_checkpoint(&mut self, broker: usize) {
+    pub(crate) fn flush_and_checkpoint(&mut self, broker: usize) {
         let node = &mut self.nodes[broker];
         let process = node.process.as_mut().unwrap();
         for (at, part) in process.parts.iter().enumerate() {
@@ -164,7 +168,7 @@ impl World {
     }
 
     /// Delivers a message to a broker.
-    pub fn receive(&mut self, message: Message) {
+    pub(crate) fn receive(&mut self, message: Message) {
         match message {
             Message::Fetch { partition, life, to, fetch, committed } => {
                 self.serve(partition, life, to, fetch, committed)
@@ -208,7 +212,7 @@ impl World {
         }
     }
 
-    pub fn lives(&self, broker: usize, life: u32) -> bool {
+    pub(crate) fn lives(&self, broker: usize, life: u32) -> bool {
         self.nodes[broker].process.as_ref().is_some_and(|process| process.life == life)
     }
 
@@ -279,7 +283,7 @@ impl World {
     }
 
     /// Handles a fetch response at the follower.
-    pub fn handle_fetch_response(
+    pub(crate) fn handle_fetch_response(
         &mut self,
         partition: usize,
         broker: usize,

@@ -9,7 +9,7 @@ use super::world::{Event, World};
 
 impl World {
     /// Injects or heals at most one random fault.
-    pub fn inject_fault(&mut self, broker: usize) {
+    pub(crate) fn inject_fault(&mut self, broker: usize) {
         let odds = self.profile.odds;
         let at = u32::try_from(self.rng.below(10_000)).unwrap();
         let events: [(u32, Event); 18] = [
@@ -45,7 +45,7 @@ impl World {
     /// Kills all other brokers, so that `broker` is elected leader and its missing records become visible as
     /// data loss. The simulation calls this if `broker` could be elected although it lacks a committed
     /// record. That happens when a test disables a safety rule.
-    pub fn expose(&mut self, broker: usize) {
+    pub(crate) fn expose(&mut self, broker: usize) {
         if self.exposed.replace(broker).is_some() {
             return;
         }
@@ -85,18 +85,18 @@ impl World {
         }
     }
 
-    pub fn end(&mut self, broker: usize) {
+    pub(crate) fn end(&mut self, broker: usize) {
         let node = &mut self.nodes[broker];
         node.process = None;
         node.paused = false;
     }
 
-    pub fn before(&self) -> HeldSnapshot {
+    pub(crate) fn before(&self) -> HeldSnapshot {
         self.checker.before(&self.store, &self.nodes)
     }
 
     /// Cuts the machine's power, which loses some of the unsynced data.
-    pub fn lose_power(&mut self, broker: usize) {
+    pub(crate) fn lose_power(&mut self, broker: usize) {
         let before = self.before();
         self.end(broker);
         let node = &mut self.nodes[broker];
@@ -117,7 +117,7 @@ impl World {
     }
 
     /// Replaces the broker's disk with an empty disk.
-    pub fn new_disk(&mut self, broker: usize) {
+    pub(crate) fn new_disk(&mut self, broker: usize) {
         self.trace(|| format!("broker {broker} gets an empty disk"));
         let before = self.before();
         self.end(broker);

@@ -13,7 +13,7 @@ const MAX_ROUNDS: usize = 100;
 
 impl World {
     /// Heals all faults and checks that the cluster converges.
-    pub fn heal(&mut self) {
+    pub(crate) fn heal(&mut self) {
         self.trace(|| "all faults are healed".to_owned());
         self.net.heal();
         self.damage.clear();
@@ -46,7 +46,7 @@ impl World {
 
     /// Advances time by one step, runs every simulated broker and operator once, and delivers all messages.
     /// If `writes` is true, each running broker also gets a produce request.
-    pub fn round(&mut self, writes: bool) {
+    pub(crate) fn round(&mut self, writes: bool) {
         self.now += 100;
         for broker in 0..self.nodes.len() {
             if self.nodes[broker].process.is_some() {
@@ -72,7 +72,7 @@ impl World {
     }
 
     /// Returns the reason why the cluster has not converged, if any.
-    pub fn convergence_error(&self) -> Option<String> {
+    pub(crate) fn convergence_error(&self) -> Option<String> {
         (0..self.partitions).find_map(|partition| {
             let why = self.partition_error(partition)?;
             Some(format!("partition {partition}, {}: {why}", self.store.state(partition)))
@@ -122,7 +122,7 @@ impl World {
     }
 
     /// Returns whether every partition needs an administrator to make progress.
-    pub fn is_stuck(&self) -> bool {
+    pub(crate) fn is_stuck(&self) -> bool {
         let restored = self.store.truth.iter().any(Option::is_some);
         !restored && (0..self.partitions).all(|partition| self.needs_administrator(partition))
     }

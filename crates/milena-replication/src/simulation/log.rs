@@ -6,13 +6,13 @@ use crate::LogView;
 
 /// A record, with the leader epoch that wrote it and a unique value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Record {
+pub(crate) struct Record {
     pub epoch: i32,
     pub value: u32,
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Log {
+pub(crate) struct Log {
     start: i64,
     records: Vec<Record>,
     /// The start offset of each leader epoch, as in `leader-epoch-checkpoint`.
@@ -22,17 +22,17 @@ pub struct Log {
 }
 
 impl Log {
-    pub fn record(&self, offset: i64) -> Option<Record> {
+    pub(crate) fn record(&self, offset: i64) -> Option<Record> {
         self.records.get(usize::try_from(offset - self.start).ok()?).copied()
     }
 
-    pub fn append(&mut self, record: Record) {
+    pub(crate) fn append(&mut self, record: Record) {
         self.assign_epoch(record.epoch);
         self.records.push(record);
     }
 
     /// Starts a leader epoch at the log end offset.
-    pub fn assign_epoch(&mut self, epoch: i32) {
+    pub(crate) fn assign_epoch(&mut self, epoch: i32) {
         let end = self.log_end();
         let known = |(last, start): (i32, i64)| last == epoch && start <= end;
         while self.epochs.last().is_some_and(|last| !known(*last) && (last.0 >= epoch || last.1 >= end)) {
@@ -44,12 +44,12 @@ impl Log {
     }
 
     /// Returns the latest leader epoch in the log, or -1.
-    pub fn latest_epoch(&self) -> i32 {
+    pub(crate) fn latest_epoch(&self) -> i32 {
         self.epochs.last().map_or(-1, |(epoch, _)| *epoch)
     }
 
     /// Truncates the log to `end`. The truncation is durable only if `synced` is set.
-    pub fn truncate(&mut self, end: i64, synced: bool) {
+    pub(crate) fn truncate(&mut self, end: i64, synced: bool) {
         if end < self.start {
             return self.start_at(end);
         }
@@ -62,12 +62,12 @@ impl Log {
     }
 
     /// Deletes all records and restarts the log at `offset`.
-    pub fn start_at(&mut self, offset: i64) {
+    pub(crate) fn start_at(&mut self, offset: i64) {
         *self = Log { start: offset, ..Log::default() };
     }
 
     /// Deletes the records below `offset`, as retention does.
-    pub fn drop_below(&mut self, offset: i64) {
+    pub(crate) fn drop_below(&mut self, offset: i64) {
         let offset = offset.min(self.log_end());
         let Some(gone) = usize::try_from(offset - self.start).ok().filter(|gone| *gone > 0) else { return };
         self.records.drain(..gone);
@@ -81,12 +81,12 @@ impl Log {
     }
 
     /// Makes all records durable.
-    pub fn sync(&mut self) {
+    pub(crate) fn sync(&mut self) {
         self.durable.clone_from(&self.records);
     }
 
     /// Simulates a power loss, which keeps a random prefix of the unsynced writes.
-    pub fn lose_power(&mut self, rng: &mut Random) {
+    pub(crate) fn lose_power(&mut self, rng: &mut Random) {
         let same = self.durable.iter().zip(&self.records).take_while(|(a, b)| a == b).count();
         if same < self.durable.len() && rng.percent(50) {
             // The log was truncated and appended to without a sync. Simulate that only part of this reached

@@ -14,14 +14,14 @@ use crate::{Change, Replica};
 /// The partition reassignments that the KafkaTopic's annotation requests, and the replication factor in its
 /// spec.
 #[derive(Clone, Debug, PartialEq)]
-pub struct RequestedAssignment {
+pub(crate) struct RequestedAssignment {
     pub moves: Moves,
     pub replicas: usize,
 }
 
 impl World {
     /// Requests a random reassignment of one partition, or a new replication factor for the topic.
-    pub fn request_reassignment(&mut self, _: usize) {
+    pub(crate) fn request_reassignment(&mut self, _: usize) {
         let brokers = self.nodes.len();
         if self.rng.percent(20) {
             self.request.replicas = 1 + self.rng.below(brokers);
@@ -39,7 +39,7 @@ impl World {
     }
 
     /// Clears the reassignment request that an operator has handled, unless the request has changed since.
-    pub fn clear_request(&mut self, response: &HandledAnnotation) {
+    pub(crate) fn clear_request(&mut self, response: &HandledAnnotation) {
         if self.request.moves.to_string() == response.value {
             self.request.moves.0.clear();
         }
@@ -47,7 +47,7 @@ impl World {
 
     /// Deletes a broker's log of a partition if the partition was reassigned away, according to the partition
     /// state that the broker knows.
-    pub fn delete_reassigned_log(&mut self, broker: usize, partition: usize) {
+    pub(crate) fn delete_reassigned_log(&mut self, broker: usize, partition: usize) {
         let node = &mut self.nodes[broker];
         let process = node.process.as_mut().unwrap();
         let (me, part) = (process.me, &mut process.parts[partition]);
@@ -63,7 +63,7 @@ impl World {
 
     /// Injects the bug [`Broken::LeavesInSync`], if this simulation run tests it. Returns a state change that
     /// completes a reassignment before the target replicas have caught up.
-    pub fn leave_early(&self, broker: usize, partition: usize) -> Option<Change> {
+    pub(crate) fn leave_early(&self, broker: usize, partition: usize) -> Option<Change> {
         let leader = self.nodes[broker].leader(partition)?;
         let old = leader.state().clone();
         let target = old.target();
@@ -79,7 +79,7 @@ impl World {
 }
 
 /// Returns the state that completes a reassignment, regardless of which replicas are in sync.
-pub fn ended(old: &PartitionState) -> PartitionState {
+pub(crate) fn ended(old: &PartitionState) -> PartitionState {
     let mut new = old.clone();
     new.replicas = old.target();
     new.isr.retain(|member| new.replicas.contains(&member.broker));

@@ -10,7 +10,7 @@ use super::transport::TransportMessage;
 use crate::{Change, FollowerFetch, LeaderResponse};
 
 #[derive(Clone, Debug)]
-pub enum Message {
+pub(crate) enum Message {
     /// A message of replication through object storage.
     Transport {
         from: usize,
@@ -126,7 +126,7 @@ pub enum Message {
 }
 
 #[derive(Debug, Default)]
-pub struct Network {
+pub(crate) struct Network {
     /// Messages in flight, each with its earliest arrival time.
     pub in_flight: Vec<(i64, Message)>,
     /// Pairs of brokers that cannot reach each other.
@@ -145,7 +145,7 @@ pub struct Network {
 const MAX_IN_FLIGHT: usize = 64;
 
 impl Network {
-    pub fn send(&mut self, message: Message, now: i64, rng: &mut Random) {
+    pub(crate) fn send(&mut self, message: Message, now: i64, rng: &mut Random) {
         if rng.percent(self.lost) || self.in_flight.len() >= MAX_IN_FLIGHT || self.is_cut(&message) {
             return;
         }
@@ -161,12 +161,12 @@ impl Network {
     }
 
     /// Delays the delivery of a message until `until`.
-    pub fn delay(&mut self, message: Message, until: i64) {
+    pub(crate) fn delay(&mut self, message: Message, until: i64) {
         self.in_flight.push((until, message));
     }
 
     /// Removes and returns a random message that is due.
-    pub fn arrival(&mut self, now: i64, rng: &mut Random) -> Option<Message> {
+    pub(crate) fn arrival(&mut self, now: i64, rng: &mut Random) -> Option<Message> {
         let ready = |(_, (time, _)): &(usize, &(i64, Message))| *time <= now;
         let count = self.in_flight.iter().enumerate().filter(ready).count();
         if count == 0 {
@@ -182,7 +182,7 @@ impl Network {
     }
 
     /// Heals all network faults and makes every message in flight due.
-    pub fn heal(&mut self) {
+    pub(crate) fn heal(&mut self) {
         (self.lost, self.late, self.repeated) = (0, 0, 0);
         self.cut.clear();
         self.cut_off.clear();
@@ -191,7 +191,7 @@ impl Network {
     }
 
     /// Drops all messages to and from the API server, as a restart of the API server does.
-    pub fn api_restarts(&mut self) {
+    pub(crate) fn api_restarts(&mut self) {
         self.in_flight.retain(|(_, message)| {
             !matches!(
                 message,
@@ -205,15 +205,15 @@ impl Network {
         });
     }
 
-    pub fn has_arrived(&self, now: i64) -> bool {
+    pub(crate) fn has_arrived(&self, now: i64) -> bool {
         self.in_flight.iter().any(|(time, _)| *time <= now)
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.in_flight.is_empty()
     }
 
-    pub fn reaches_api(&self, broker: usize) -> bool {
+    pub(crate) fn reaches_api(&self, broker: usize) -> bool {
         !self.api_down && !self.cut_off.contains(&broker)
     }
 

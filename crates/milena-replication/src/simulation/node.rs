@@ -17,7 +17,7 @@ use crate::{
 
 /// The state that survives a broker restart.
 #[derive(Debug)]
-pub struct Disk {
+pub(crate) struct Disk {
     /// The disk id and the number of unclean starts.
     pub generation: Generation,
     /// The machine's boot counter ([`Node::boot`]) at the time the broker last opened this disk. If the
@@ -36,7 +36,7 @@ pub struct Disk {
 }
 
 #[derive(Debug)]
-pub struct Node {
+pub(crate) struct Node {
     pub disk: Disk,
     pub boot: u32,
     pub lives: u32,
@@ -49,7 +49,7 @@ pub struct Node {
 }
 
 #[derive(Debug)]
-pub struct Process {
+pub(crate) struct Process {
     pub life: u32,
     pub me: Member,
     pub parts: Vec<HostedReplica>,
@@ -81,7 +81,7 @@ pub struct Process {
 
 /// ISR changes in flight to the API server.
 #[derive(Debug)]
-pub struct Patch {
+pub(crate) struct Patch {
     pub id: u32,
     /// The request's deadline, in milliseconds.
     pub until: i64,
@@ -90,7 +90,7 @@ pub struct Patch {
 
 /// A replica and the state that the broker keeps with it.
 #[derive(Debug)]
-pub struct HostedReplica {
+pub(crate) struct HostedReplica {
     pub replica: Replica,
     /// The high watermark that consumers see.
     pub high_watermark: i64,
@@ -107,12 +107,12 @@ pub struct HostedReplica {
 }
 
 /// `replica.lag.time.max.ms`.
-pub const MAX_LAG_MS: i64 = 700;
+pub(crate) const MAX_LAG_MS: i64 = 700;
 /// Request timeout, in milliseconds.
-pub const TEST_TIMEOUT_MS: i64 = 400;
+pub(crate) const TEST_TIMEOUT_MS: i64 = 400;
 
 impl HostedReplica {
-    pub fn new(replica: Replica) -> HostedReplica {
+    pub(crate) fn new(replica: Replica) -> HostedReplica {
         HostedReplica {
             replica,
             high_watermark: 0,
@@ -127,7 +127,7 @@ impl HostedReplica {
 
 impl Node {
     /// Returns the current log generation or, if the broker is down, the generation that it would start with.
-    pub fn generation(&self) -> Generation {
+    pub(crate) fn generation(&self) -> Generation {
         match &self.process {
             Some(process) => process.me.generation,
             None => self.next_generation(),
@@ -141,18 +141,18 @@ impl Node {
     }
 
     /// Returns whether the process is running and not paused.
-    pub fn acts(&self) -> bool {
+    pub(crate) fn acts(&self) -> bool {
         self.process.is_some() && !self.paused
     }
 
-    pub fn leader(&self, partition: usize) -> Option<&Leader> {
+    pub(crate) fn leader(&self, partition: usize) -> Option<&Leader> {
         self.process.as_ref()?.parts[partition].replica.leader()
     }
 }
 
 impl World {
     /// Starts a broker's process.
-    pub fn start(&mut self, broker: usize) {
+    pub(crate) fn start(&mut self, broker: usize) {
         let node = &mut self.nodes[broker];
         let generation = node.next_generation();
         let changed = generation != node.disk.memory_of && self.broken != Some(Broken::FreshRead);
@@ -196,13 +196,13 @@ impl World {
 
     /// Starts a broker and treats it as already registered in its Lease, as brokers are when a simulation
     /// begins.
-    pub fn start_registered(&mut self, broker: usize) {
+    pub(crate) fn start_registered(&mut self, broker: usize) {
         self.start(broker);
         self.process(broker).registered = true;
     }
 
     /// Runs a random subset of a broker's periodic tasks.
-    pub fn tick(&mut self, broker: usize) {
+    pub(crate) fn tick(&mut self, broker: usize) {
         if !self.nodes[broker].acts() {
             return;
         }
@@ -225,7 +225,7 @@ impl World {
     }
 
     /// Runs each of a broker's periodic tasks once.
-    pub fn tick_all(&mut self, broker: usize) {
+    pub(crate) fn tick_all(&mut self, broker: usize) {
         self.renew(broker);
         self.time_out_patches(broker);
         self.poll_watch(broker);
@@ -234,11 +234,11 @@ impl World {
         self.flush_and_checkpoint(broker);
     }
 
-    pub fn part(&mut self, broker: usize, partition: usize) -> &mut HostedReplica {
+    pub(crate) fn part(&mut self, broker: usize, partition: usize) -> &mut HostedReplica {
         &mut self.process(broker).parts[partition]
     }
 
-    pub fn process(&mut self, broker: usize) -> &mut Process {
+    pub(crate) fn process(&mut self, broker: usize) -> &mut Process {
         self.nodes[broker].process.as_mut().unwrap()
     }
 
@@ -271,7 +271,7 @@ impl World {
     }
 
     /// Completes a clean shutdown: syncs all logs, then writes the clean shutdown marker.
-    pub fn stop(&mut self, broker: usize) {
+    pub(crate) fn stop(&mut self, broker: usize) {
         self.trace(|| format!("broker {broker} shuts down cleanly"));
         let node = &mut self.nodes[broker];
         let process = node.process.take().unwrap();
@@ -317,7 +317,7 @@ impl World {
     }
 
     /// Delivers the topic's current `min.insync.replicas` to the broker.
-    pub fn set_min(&mut self, broker: usize) {
+    pub(crate) fn set_min(&mut self, broker: usize) {
         let min = self.min_in_sync;
         let process = self.process(broker);
         if std::mem::replace(&mut process.min_in_sync, min) == min {
@@ -352,7 +352,7 @@ impl World {
 
     /// Delivers a version of the KafkaPartitions object to a broker. The broker saves and applies each
     /// partition's state, unless it already knows a newer state of that partition.
-    pub fn see(&mut self, broker: usize, version: usize, source: Source) {
+    pub(crate) fn see(&mut self, broker: usize, version: usize, source: Source) {
         let published = self.store.version(version);
         let process = self.nodes[broker].process.as_mut().unwrap();
         let late = process.seen > Some(version);
@@ -448,7 +448,7 @@ impl World {
 
     /// Makes the leader use the follower log end offsets that it knew in an earlier leader epoch, by
     /// replaying them as fetches. This violates safety rule 4 on purpose ([`Broken::ThisEpoch`]).
-    pub fn count_former_positions(&mut self, broker: usize, partition: usize) {
+    pub(crate) fn count_former_positions(&mut self, broker: usize, partition: usize) {
         let node = &mut self.nodes[broker];
         let log = &node.disk.logs[partition];
         let part = &mut node.process.as_mut().unwrap().parts[partition];
@@ -463,7 +463,7 @@ impl World {
 
     /// Makes the leader's high watermark visible to consumers, and acknowledges the appends below the high
     /// watermark.
-    pub fn publish(&mut self, broker: usize, partition: usize) {
+    pub(crate) fn publish(&mut self, broker: usize, partition: usize) {
         let part = self.part(broker, partition);
         let Some(leader) = part.replica.leader() else {
             part.waiting.clear();

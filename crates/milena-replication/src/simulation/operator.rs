@@ -25,7 +25,7 @@ const TEST_TIMEOUT_MS: i64 = 500;
 const CHUNK: u32 = 0;
 
 #[derive(Debug)]
-pub struct Operator {
+pub(crate) struct Operator {
     pub life: u32,
     pub controller: Controller,
     leases: LeaseTracker,
@@ -47,7 +47,7 @@ pub struct Operator {
 }
 
 impl Operator {
-    pub fn new(life: u32, brokers: usize) -> Operator {
+    pub(crate) fn new(life: u32, brokers: usize) -> Operator {
         let controller = Controller::new("demo");
         Operator {
             life,
@@ -65,7 +65,7 @@ impl Operator {
     }
 
     /// Returns the latest version of the KafkaPartitions object that this operator has seen.
-    pub fn known(&self) -> usize {
+    pub(crate) fn known(&self) -> usize {
         self.known
     }
 
@@ -139,7 +139,7 @@ impl Operator {
 
 impl World {
     /// Runs one random task of an operator.
-    pub fn operate(&mut self, at: usize) {
+    pub(crate) fn operate(&mut self, at: usize) {
         if self.operators[at].paused || self.net.api_down {
             return;
         }
@@ -156,7 +156,7 @@ impl World {
 
     /// Brings the operator with index `at` up to date with the API server, and then runs each of its tasks
     /// once.
-    pub fn operate_all(&mut self, at: usize) {
+    pub(crate) fn operate_all(&mut self, at: usize) {
         let newest = self.store.newest();
         self.watch_topic(at);
         self.show_object(at, newest);
@@ -168,7 +168,7 @@ impl World {
     }
 
     /// Starts a new operator process. Its initial lists may be stale.
-    pub fn start_operator(&mut self, at: usize) {
+    pub(crate) fn start_operator(&mut self, at: usize) {
         self.lives += 1;
         self.trace(|| format!("operator {at} starts"));
         self.operators[at] = Operator::new(self.lives, self.nodes.len());
@@ -249,7 +249,7 @@ impl World {
     }
 
     /// Tells the operators that their connection to a broker was reset and that reconnecting was refused.
-    pub fn connection_refused(&mut self, broker: usize) {
+    pub(crate) fn connection_refused(&mut self, broker: usize) {
         let epoch = self.store.lease(broker).epoch;
         for operator in self.operators.iter_mut().filter(|operator| !operator.paused) {
             operator.leases.record_exit(i32::try_from(broker).unwrap(), epoch);
@@ -389,7 +389,7 @@ impl World {
 
     /// Handles the API server's response to an operator's write of the KafkaPartitions object. Ignores the
     /// response if the write has already timed out or the operator has restarted.
-    pub fn handle_put_response(&mut self, at: usize, life: u32, id: u32, version: Option<usize>) {
+    pub(crate) fn handle_put_response(&mut self, at: usize, life: u32, id: u32, version: Option<usize>) {
         let operator = &self.operators[at];
         if operator.life == life && operator.writes == id && operator.writing.is_some() {
             self.written(at, version);

@@ -4,7 +4,7 @@ use milena_test_support::random::Random;
 
 /// Rates of faults and other events, per 10,000 steps.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Odds {
+pub(crate) struct Odds {
     pub kill: u32,
     pub power: u32,
     pub power_all: u32,
@@ -32,7 +32,7 @@ pub struct Odds {
 
 /// How etcd is restored.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Restores {
+pub(crate) enum Restores {
     /// The documented procedure. Brokers and operators are stopped for the etcd restore. Before they start
     /// again, an annotation on the KafkaCluster tells them that etcd was restored.
     #[default]
@@ -46,7 +46,7 @@ pub enum Restores {
 
 /// The configuration of a run.
 #[derive(Clone, Copy, Debug)]
-pub struct Profile {
+pub(crate) struct Profile {
     pub steps: usize,
     pub brokers: usize,
     /// Initial replication factor.
@@ -81,7 +81,7 @@ pub struct Profile {
 
 impl Profile {
     /// Returns a random profile. Each kind of fault is enabled in about half of the profiles.
-    pub fn random(rng: &mut Random) -> Profile {
+    pub(crate) fn random(rng: &mut Random) -> Profile {
         let brokers = [1, 2, 2, 3, 3, 3, 4, 4][rng.below(8)];
         let replicas = if rng.percent(50) { brokers.min(3) } else { 1 + rng.below(brokers) };
         let in_sync = replicas - usize::from(replicas > 1 && rng.percent(25));
@@ -137,7 +137,7 @@ impl Profile {
 
     /// Adds replication through object storage to the runs with even seeds. It has its own generator, so that
     /// the other runs do not depend on it.
-    pub fn with_random_transport(self, seed: u64) -> Profile {
+    pub(crate) fn with_random_transport(self, seed: u64) -> Profile {
         let mut rng = Random::new(!seed);
         let (through_bucket, bucket_faults) = ([50, 90, 100][rng.below(3)], [0, 5, 20, 60][rng.below(4)]);
         if seed.is_multiple_of(2) { Profile { through_bucket, bucket_faults, ..self } } else { self }

@@ -11,7 +11,7 @@ use crate::LogView as _;
 
 impl World {
     /// Sends the log end requests that an operator needs for its recovery elections.
-    pub fn request_log_ends(&mut self, at: usize) {
+    pub(crate) fn request_log_ends(&mut self, at: usize) {
         if self.broken == Some(Broken::Recovery) {
             return;
         }
@@ -27,7 +27,7 @@ impl World {
     }
 
     /// Handles a log end request at a broker, which responds if it can.
-    pub fn handle_log_end_request(
+    pub(crate) fn handle_log_end_request(
         &mut self,
         from: usize,
         life: u32,
@@ -52,7 +52,7 @@ impl World {
     }
 
     /// Handles a log end response at an operator.
-    pub fn handle_log_end_response(
+    pub(crate) fn handle_log_end_response(
         &mut self,
         at: usize,
         life: u32,

@@ -18,7 +18,7 @@ const MAX_BACKUP_AGE: usize = 12;
 
 /// A broker's report of its last known state of a partition.
 #[derive(Clone, Debug)]
-pub struct KnownStateReport {
+pub(crate) struct KnownStateReport {
     pub broker: usize,
     pub generation: Generation,
     pub partition: usize,
@@ -27,7 +27,7 @@ pub struct KnownStateReport {
 
 impl World {
     /// Simulates an etcd restore, which brings back an older version of the KafkaPartitions object.
-    pub fn restore(&mut self, _: usize) {
+    pub(crate) fn restore(&mut self, _: usize) {
         let (newest, floor) = (self.store.newest(), self.store.floor);
         let stored = self.store.version(newest);
         let under_way = self.store.truth.iter().any(Option::is_some) || !stored.spec.held.is_empty();
@@ -69,7 +69,7 @@ impl World {
     /// Checks the first change to each partition's state after an etcd restore. The change either recovers
     /// the partition's latest state, or builds on the outdated state. `before` is the version of the
     /// KafkaPartitions object before the change.
-    pub fn check_restore(&mut self, before: usize) {
+    pub(crate) fn check_restore(&mut self, before: usize) {
         if self.store.newest() == before {
             return;
         }
@@ -101,7 +101,7 @@ impl World {
 
     /// Returns whether the partition's change since version `before` of the KafkaPartitions object recovered
     /// its latest state after an etcd restore.
-    pub fn is_state_recovery(&self, before: usize, partition: usize) -> bool {
+    pub(crate) fn is_state_recovery(&self, before: usize, partition: usize) -> bool {
         let (old, new) = (self.store.version(before), self.store.version(self.store.newest()));
         let (was, is) = (&old.states[partition], &new.states[partition]);
         let above = is.leader_epoch > was.leader_epoch && is.partition_epoch > was.partition_epoch;
@@ -109,7 +109,7 @@ impl World {
     }
 
     /// Returns the KafkaCluster as of `version`.
-    pub fn cluster_at(&self, version: usize) -> Cluster {
+    pub(crate) fn cluster_at(&self, version: usize) -> Cluster {
         let brokers = i32::try_from(self.nodes.len()).unwrap();
         let declared = self.store.version(version).declared.clone();
         let restored =
@@ -118,7 +118,7 @@ impl World {
     }
 
     /// Sends an operator's requests for the brokers' last known states.
-    pub fn request_known_states(&mut self, at: usize) {
+    pub(crate) fn request_known_states(&mut self, at: usize) {
         let life = self.operators[at].life;
         for (broker, wanted) in self.operators[at].controller.wanted_known_states() {
             for (key, request) in wanted {
@@ -134,7 +134,7 @@ impl World {
     }
 
     /// Handles a request for a broker's last known state.
-    pub fn handle_known_state_request(
+    pub(crate) fn handle_known_state_request(
         &mut self,
         from: usize,
         life: u32,
@@ -165,7 +165,7 @@ impl World {
     }
 
     /// Delivers a broker's report of its last known partition state to the operator with index `at`.
-    pub fn handle_known_state_response(&mut self, at: usize, life: u32, remembered: KnownStateReport) {
+    pub(crate) fn handle_known_state_response(&mut self, at: usize, life: u32, remembered: KnownStateReport) {
         if self.operators[at].life != life {
             return;
         }
@@ -198,7 +198,7 @@ impl World {
 
     /// Injects the bug [`Broken::RestoreAbove`]. The recovered partition state gets epochs just above those
     /// in etcd, although they should exceed the epochs of all states that brokers reported.
-    pub fn raise_epochs_by_one(old: &PartitionState, new: &mut PartitionState) {
+    pub(crate) fn raise_epochs_by_one(old: &PartitionState, new: &mut PartitionState) {
         new.leader_epoch = old.leader_epoch + 1;
         new.partition_epoch = old.partition_epoch + 1;
     }

@@ -11,7 +11,7 @@ use crate::rules::Rule;
 /// A `Machine` rule is switched off inside the real replication state machines. The other rules are enforced
 /// by the broker or the operator, so the simulated broker or operator breaks them on purpose.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Broken {
+pub(crate) enum Broken {
     /// A rule that the state machines enforce.
     Machine(Rule),
     /// Every state change is a compare-and-swap (safety rule 1).
@@ -80,7 +80,7 @@ pub enum Broken {
 
 /// A test case that disables one safety rule, with a simulation profile under which that causes a violation.
 #[derive(Clone, Copy, Debug)]
-pub struct Case {
+pub(crate) struct Case {
     pub name: &'static str,
     pub broken: Broken,
     pub profile: Profile,
@@ -97,7 +97,7 @@ impl Case {
 }
 
 /// The base profile: three brokers that restart quickly, one partition, and many writes.
-pub const BASE: Profile = Profile {
+pub(crate) const BASE: Profile = Profile {
     steps: 400,
     brokers: 3,
     replicas: 3,
@@ -183,7 +183,7 @@ const RESTORES: Profile = Profile {
 };
 
 /// One case for each behavior in the README's list of disabled rules.
-pub const CASES: &[Case] = &[
+pub(crate) const CASES: &[Case] = &[
     case("swap", Broken::Swap, Profile { operators: 2, ..BASE }),
     machine("keep_proposal", Rule::KeepProposal, Profile { in_sync: 2, ..PROMPT })
         .staged(scenarios::late_proposal),

@@ -36,7 +36,7 @@ impl World {
     }
 
     /// Delivers all messages that are due.
-    pub fn deliver_all(&mut self) {
+    pub(crate) fn deliver_all(&mut self) {
         while self.net.has_arrived(self.now) {
             self.deliver();
         }
@@ -81,7 +81,7 @@ impl World {
 
 /// The leader proposes to add a third replica to the ISR, but its write to the API server is delayed.
 /// Meanwhile, that replica loses its connection to the leader.
-pub fn late_proposal(world: &mut World) {
+pub(crate) fn late_proposal(world: &mut World) {
     let [leader, _, third] = world.replicas_leader_first()[..] else { return };
     world.fetch(third, 1);
     world.late(|world| world.propose(leader));
@@ -91,7 +91,7 @@ pub fn late_proposal(world: &mut World) {
 /// The leader's proposal to add an ISR member is delayed, as in [`late_proposal`], and the leader is then
 /// killed and restarted. The operator is paused and holds no election, so the leader resumes in the same
 /// leader epoch.
-pub fn late_proposal_before_restart(world: &mut World) {
+pub(crate) fn late_proposal_before_restart(world: &mut World) {
     let [leader, _, third] = world.replicas_leader_first()[..] else { return };
     world.fetch(third, 1);
     world.late(|world| world.propose(leader));
@@ -104,7 +104,7 @@ pub fn late_proposal_before_restart(world: &mut World) {
 
 /// A follower's fetch is delayed while the follower truncates its log under another leader. The first leader
 /// is then reelected and does not know about the truncation.
-pub fn late_fetch_of_an_earlier_epoch(world: &mut World) {
+pub(crate) fn late_fetch_of_an_earlier_epoch(world: &mut World) {
     let [leader, follower, other] = world.replicas_leader_first()[..] else { return };
     world.write(leader, 1);
     world.fetch(follower, 1);
@@ -121,7 +121,7 @@ pub fn late_fetch_of_an_earlier_epoch(world: &mut World) {
 }
 
 /// A follower's fetch is delayed while its disk is replaced.
-pub fn late_fetch_of_an_earlier_disk(world: &mut World) {
+pub(crate) fn late_fetch_of_an_earlier_disk(world: &mut World) {
     let [leader, follower] = world.replicas_leader_first()[..] else { return };
     world.write(leader, 3);
     world.fetch(follower, 1);
@@ -134,7 +134,7 @@ pub fn late_fetch_of_an_earlier_disk(world: &mut World) {
 }
 
 /// A new leader does not know yet that its last record is committed, and a third broker lacks that record.
-pub fn commit_unknown_to_new_leader(world: &mut World) {
+pub(crate) fn commit_unknown_to_new_leader(world: &mut World) {
     let [leader, follower, third] = world.replicas_leader_first()[..] else { return };
     world.write(leader, 1);
     world.fetch(follower, 1);
@@ -149,7 +149,7 @@ pub fn commit_unknown_to_new_leader(world: &mut World) {
 /// A deposed leader still acts on its stale partition state. The current leader has removed the deposed
 /// leader from the ISR, and so holds the only copy of a record. The current leader then loses power and
 /// restarts.
-pub fn only_copy_on_restarted_leader(world: &mut World) {
+pub(crate) fn only_copy_on_restarted_leader(world: &mut World) {
     let [leader, other] = world.replicas_leader_first()[..] else { return };
     world.write(leader, 1);
     world.elect(other);
@@ -167,7 +167,7 @@ pub fn only_copy_on_restarted_leader(world: &mut World) {
 }
 
 /// A follower loses power after it has truncated its log and fetched new records.
-pub fn power_lost_after_truncation(world: &mut World) {
+pub(crate) fn power_lost_after_truncation(world: &mut World) {
     let [leader, follower, other] = world.replicas_leader_first()[..] else { return };
     world.write(leader, 2);
     world.fetch(follower, 2);
@@ -182,7 +182,7 @@ pub fn power_lost_after_truncation(world: &mut World) {
 
 /// A reelected leader remembers a follower's log end offset from its earlier leader epoch. In between, the
 /// follower has truncated its log under another leader.
-pub fn position_of_an_earlier_epoch(world: &mut World) {
+pub(crate) fn position_of_an_earlier_epoch(world: &mut World) {
     let [leader, follower, other] = world.replicas_leader_first()[..] else { return };
     world.write(leader, 1);
     world.fetch(follower, 2);
@@ -198,7 +198,7 @@ pub fn position_of_an_earlier_epoch(world: &mut World) {
 
 /// A leader accepts a fetch. Before it reads the records, it becomes a follower, truncates its log and
 /// appends other records. The broker that sent the fetch does not learn of the new leader.
-pub fn late_response_read(world: &mut World) {
+pub(crate) fn late_response_read(world: &mut World) {
     let [leader, follower, other] = world.replicas_leader_first()[..] else { return };
     world.write(leader, 1);
     world.fetch(follower, 1);
@@ -213,7 +213,7 @@ pub fn late_response_read(world: &mut World) {
 }
 
 /// A follower loses power. Before the operator notices that, it declares the partition's leader dead.
-pub fn unnoticed_power_loss(world: &mut World) {
+pub(crate) fn unnoticed_power_loss(world: &mut World) {
     let [leader, follower] = world.replicas_leader_first()[..] else { return };
     (0..2).for_each(|broker| world.store.write_lease(broker, |_| {}));
     world.operate_all(0);
@@ -225,7 +225,7 @@ pub fn unnoticed_power_loss(world: &mut World) {
 
 /// All brokers lose power but keep their records. The operator elects one of them, and that broker loses its
 /// disk before the API server has stored the election.
-pub fn disk_lost_before_a_recovery_lands(world: &mut World) {
+pub(crate) fn disk_lost_before_a_recovery_lands(world: &mut World) {
     let [leader, follower] = world.replicas_leader_first()[..] else { return };
     world.write(leader, 1);
     world.fetch(follower, 3);
@@ -249,7 +249,7 @@ pub fn disk_lost_before_a_recovery_lands(world: &mut World) {
 
 /// A reassignment makes another broker the leader. That broker loses power before it starts to lead, and the
 /// operator has not noticed the power loss yet.
-pub fn power_lost_after_a_hand_over(world: &mut World) {
+pub(crate) fn power_lost_after_a_hand_over(world: &mut World) {
     let [leader, other] = [0, 1].map(|at| {
         let first = usize::try_from(world.store.state(0).replicas[0]).unwrap();
         if at == 0 { first } else { 1 - first }
@@ -273,7 +273,7 @@ pub fn power_lost_after_a_hand_over(world: &mut World) {
 
 /// A fetch request from a caught-up follower is delayed. Meanwhile, a reassignment removes the follower from
 /// the partition, and it deletes its log. A second reassignment adds it back while its process is paused.
-pub fn late_fetch_of_a_removed_replica(world: &mut World) {
+pub(crate) fn late_fetch_of_a_removed_replica(world: &mut World) {
     let [leader, other] = world.replicas_leader_first()[..] else { return };
     let Some(third) = (0..world.nodes.len()).find(|broker| ![leader, other].contains(broker)) else { return };
     (0..3).for_each(|broker| world.store.write_lease(broker, |_| {}));
@@ -300,7 +300,7 @@ pub fn late_fetch_of_a_removed_replica(world: &mut World) {
 
 /// A leader appends records that came through the bucket, and is deposed before they are replicated. It
 /// truncates them and is then reelected.
-pub fn leader_returns_with_truncated_log(world: &mut World) {
+pub(crate) fn leader_returns_with_truncated_log(world: &mut World) {
     let [leader, follower, _] = world.replicas_leader_first()[..] else { return };
     (0..3).for_each(|_| world.produce_in_zone(leader, 0, true));
     world.deliver_all();

@@ -10,11 +10,11 @@ use uuid::Uuid;
 use crate::Change;
 
 /// The topic that all partitions belong to.
-pub const TOPIC: Uuid = Uuid::from_u128(0x70_71c0);
+pub(crate) const TOPIC: Uuid = Uuid::from_u128(0x70_71c0);
 
 /// One version of the KafkaPartitions object.
 #[derive(Debug)]
-pub struct Version {
+pub(crate) struct Version {
     pub spec: KafkaPartitionsSpec,
     pub states: Vec<PartitionState>,
     /// Value of the KafkaCluster annotation with which an administrator announces that etcd was restored from
@@ -26,7 +26,7 @@ pub struct Version {
 
 /// One version of a broker's Lease.
 #[derive(Clone, Debug)]
-pub struct Lease {
+pub(crate) struct Lease {
     pub epoch: i64,
     pub renewals: u64,
     pub generation: Generation,
@@ -44,7 +44,7 @@ pub struct Lease {
 }
 
 #[derive(Debug)]
-pub struct Store {
+pub(crate) struct Store {
     versions: Vec<Rc<Version>>,
     /// All versions of each broker's Lease.
     pub leases: Vec<Vec<Lease>>,
@@ -60,12 +60,12 @@ pub struct Store {
     restores: u32,
 }
 
-pub fn key(partition: usize) -> String {
+pub(crate) fn key(partition: usize) -> String {
     PartitionKey { topic_id: TOPIC, partition: i32::try_from(partition).unwrap() }.to_string()
 }
 
 impl Store {
-    pub fn new(states: &[PartitionState], leases: Vec<Lease>, swaps: bool) -> Store {
+    pub(crate) fn new(states: &[PartitionState], leases: Vec<Lease>, swaps: bool) -> Store {
         let partitions = states.iter().enumerate().map(|(at, state)| (key(at), state.to_string()));
         let leaders = states.iter().filter_map(|state| state.leader);
         let spec = KafkaPartitionsSpec {
@@ -94,20 +94,20 @@ impl Store {
     }
 
     /// Returns the number of the latest version.
-    pub fn newest(&self) -> usize {
+    pub(crate) fn newest(&self) -> usize {
         self.versions.len() - 1
     }
 
-    pub fn version(&self, number: usize) -> Rc<Version> {
+    pub(crate) fn version(&self, number: usize) -> Rc<Version> {
         Rc::clone(&self.versions[number])
     }
 
-    pub fn state(&self, partition: usize) -> &PartitionState {
+    pub(crate) fn state(&self, partition: usize) -> &PartitionState {
         &self.versions[self.newest()].states[partition]
     }
 
     /// Applies changes atomically, like a JSON Patch with a `test` operation for each partition.
-    pub fn patch(&mut self, changes: &[(usize, Change)]) -> Option<usize> {
+    pub(crate) fn patch(&mut self, changes: &[(usize, Change)]) -> Option<usize> {
         let newest = self.version(self.newest());
         if self.swaps && changes.iter().any(|(partition, change)| newest.states[*partition] != change.old) {
             return None;
@@ -122,7 +122,7 @@ impl Store {
 
     /// Replaces the KafkaPartitions object with a compare-and-swap. `decided_on` is the version that the
     /// writer read. Returns the new version, or `None` on a conflict.
-    pub fn put(&mut self, decided_on: usize, spec: KafkaPartitionsSpec) -> Option<usize> {
+    pub(crate) fn put(&mut self, decided_on: usize, spec: KafkaPartitionsSpec) -> Option<usize> {
         if self.swaps && decided_on != self.newest() {
             return None;
         }
@@ -132,7 +132,7 @@ impl Store {
     }
 
     /// Undeletes the topic. Its partitions come back without leaders and with higher epochs.
-    pub fn bring_back(&mut self) {
+    pub(crate) fn bring_back(&mut self) {
         let newest = self.version(self.newest());
         let states: Vec<PartitionState> =
             newest.states.iter().map(|state| state.restore_above([]).unwrap()).collect();
@@ -147,7 +147,7 @@ impl Store {
     }
 
     /// Simulates an etcd restore to an older version of the KafkaPartitions object.
-    pub fn restore(&mut self, version: usize, declared: bool) {
+    pub(crate) fn restore(&mut self, version: usize, declared: bool) {
         self.restores += 1;
         let declared = declared.then(|| format!("restore {}", self.restores));
         self.push(self.version(version).spec.clone(), declared);
@@ -155,7 +155,7 @@ impl Store {
     }
 
     /// Removes the KafkaCluster annotation that announces an etcd restore, if its value is still `text`.
-    pub fn undeclare(&mut self, text: &str) {
+    pub(crate) fn undeclare(&mut self, text: &str) {
         let newest = self.version(self.newest());
         if newest.declared.as_deref() == Some(text) {
             self.push(newest.spec.clone(), None);
@@ -164,23 +164,23 @@ impl Store {
 
     /// Returns a partition's latest state. After an etcd restore, that is the newest state that any broker
     /// knows, not the older state in etcd.
-    pub fn true_state(&self, partition: usize) -> &PartitionState {
+    pub(crate) fn true_state(&self, partition: usize) -> &PartitionState {
         self.truth[partition].as_ref().unwrap_or_else(|| self.state(partition))
     }
 
-    pub fn lease(&self, broker: usize) -> &Lease {
+    pub(crate) fn lease(&self, broker: usize) -> &Lease {
         self.leases[broker].last().unwrap()
     }
 
     /// Updates a broker's Lease as another process, such as the operator, would. This does not count as a
     /// renewal.
-    pub fn note_on_lease(&mut self, broker: usize, note: impl FnOnce(&mut Lease)) {
+    pub(crate) fn note_on_lease(&mut self, broker: usize, note: impl FnOnce(&mut Lease)) {
         let mut lease = self.lease(broker).clone();
         note(&mut lease);
         self.leases[broker].push(lease);
     }
 
-    pub fn write_lease(&mut self, broker: usize, change: impl FnOnce(&mut Lease)) {
+    pub(crate) fn write_lease(&mut self, broker: usize, change: impl FnOnce(&mut Lease)) {
         let mut lease = self.lease(broker).clone();
         lease.renewals += 1;
         change(&mut lease);

@@ -11,14 +11,14 @@ use crate::{FollowerFetch, LeaderResponse, LogView, NextResponse, choose_ingress
 
 /// The location of a record in the bucket.
 #[derive(Clone, Copy, Debug)]
-pub struct Reference {
+pub(crate) struct Reference {
     object: usize,
     checksum: u32,
 }
 
 /// A produce request.
 #[derive(Clone, Copy, Debug)]
-pub struct Write {
+pub(crate) struct Write {
     pub partition: usize,
     pub value: u32,
     pub acks_all: bool,
@@ -28,7 +28,7 @@ pub struct Write {
 
 /// The messages that this transport adds.
 #[derive(Clone, Debug)]
-pub enum TransportMessage {
+pub(crate) enum TransportMessage {
     /// From an ingress to the leader.
     Forward(Write),
     /// From a leader to the ingress, which must send the value.
@@ -47,7 +47,7 @@ pub enum TransportMessage {
 
 /// The simulated bucket, and what a run did with it.
 #[derive(Debug, Default)]
-pub struct Bucket {
+pub(crate) struct Bucket {
     objects: Vec<Option<u32>>,
     /// Records that followers rebuilt from references.
     pub rebuilt: u64,
@@ -81,7 +81,7 @@ impl Bucket {
 
 impl World {
     /// Sends a produce request to the ingress of `zone`, according to the metadata of a random broker.
-    pub fn produce_in_zone(&mut self, zone: usize, partition: usize, acks_all: bool) {
+    pub(crate) fn produce_in_zone(&mut self, zone: usize, partition: usize, acks_all: bool) {
         let state_at = |world: &World, broker: usize| world.nodes[broker].disk.memory[partition].clone();
         let chosen = self.rng.below(self.nodes.len());
         let ingress = state_at(self, chosen)
@@ -100,7 +100,7 @@ impl World {
 
     /// Sends references to a follower if the leader has them. Otherwise, returns the offset up to which it
     /// sends records.
-    pub fn send_references(
+    pub(crate) fn send_references(
         &mut self,
         partition: usize,
         life: u32,
@@ -139,7 +139,7 @@ impl World {
     }
 
     /// Delivers a message to a running broker.
-    pub fn receive_transport(&mut self, from: usize, to: usize, message: TransportMessage) {
+    pub(crate) fn receive_transport(&mut self, from: usize, to: usize, message: TransportMessage) {
         match message {
             TransportMessage::Forward(write) => {
                 match write.reference.map_or(Some(write.value), |one| self.read(one)) {

@@ -17,9 +17,9 @@ use super::transport::Bucket;
 use crate::{Change, PeerHealth};
 
 /// An event that affects the broker with the given index.
-pub type Event = fn(&mut World, usize);
+pub(crate) type Event = fn(&mut World, usize);
 
-pub struct World {
+pub(crate) struct World {
     pub rng: Random,
     /// Time since the start of the run, in milliseconds.
     pub now: i64,
@@ -59,7 +59,7 @@ pub struct World {
 }
 
 impl World {
-    pub fn new(profile: Profile, mut rng: Random, broken: Option<Broken>, trace: bool) -> World {
+    pub(crate) fn new(profile: Profile, mut rng: Random, broken: Option<Broken>, trace: bool) -> World {
         let Profile { brokers, replicas: count, partitions, in_sync, min_in_sync, operators, .. } = profile;
         let generation =
             |broker| Generation { disk: 0xd0 + u32::try_from(broker).unwrap(), unclean_starts: 0 };
@@ -137,14 +137,14 @@ impl World {
     }
 
     /// Prints a trace line if tracing is enabled.
-    pub fn trace(&self, text: impl FnOnce() -> String) {
+    pub(crate) fn trace(&self, text: impl FnOnce() -> String) {
         if self.trace {
             println!("{:6} ms  {}", self.now, text());
         }
     }
 
     /// Runs one step: a random action, possibly a write and a fault, and then the invariant check.
-    pub fn step(&mut self) {
+    pub(crate) fn step(&mut self) {
         self.now += self.rng.within(0, 12);
         let broker = self.rng.below(self.nodes.len());
         match self.rng.below(100) {
@@ -193,7 +193,7 @@ impl World {
     }
 
     /// Delivers one random message.
-    pub fn deliver(&mut self) {
+    pub(crate) fn deliver(&mut self) {
         let Some(message) = self.net.arrival(self.now, &mut self.rng) else { return };
         let paused = match &message {
             Message::Fetch { to, .. }
@@ -294,7 +294,7 @@ impl World {
 
     /// Returns whether the broker in the ISR or ELR entry `member` still has the log generation that the
     /// entry records. If so, it has lost no records since the entry was written.
-    pub fn has_same_log_generation(&self, member: &Member) -> bool {
+    pub(crate) fn has_same_log_generation(&self, member: &Member) -> bool {
         self.nodes[usize::try_from(member.broker).unwrap()].generation() == member.generation
     }
 
@@ -323,7 +323,7 @@ impl World {
 
     /// Returns a leader's estimate of another broker's health. The broker counts as dead if the operator has
     /// marked its Lease as dead, or if it seems dead to the leader, which is sometimes wrong.
-    pub fn belief(&mut self, broker: usize) -> PeerHealth {
+    pub(crate) fn belief(&mut self, broker: usize) -> PeerHealth {
         let wrong = self.rng.percent(self.profile.misjudged);
         let dead = self.store.lease(broker).presumed_dead || self.nodes[broker].process.is_none() != wrong;
         let silent = !dead && self.profile.misjudged > 0 && self.rng.percent(50);

@@ -8,18 +8,18 @@ use crate::{
 
 /// A log that stores the leader epoch of each record, beginning at `start`.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct FakeLog {
+pub(crate) struct FakeLog {
     pub start: i64,
     pub epochs: Vec<i32>,
 }
 
 impl FakeLog {
-    pub fn of(epochs: &[i32]) -> FakeLog {
+    pub(crate) fn of(epochs: &[i32]) -> FakeLog {
         FakeLog { start: 0, epochs: epochs.to_vec() }
     }
 
     /// Applies a follower's step to this log. An append copies one record from `from`.
-    pub fn apply_step(&mut self, step: FollowerStep, from: &FakeLog) {
+    pub(crate) fn apply_step(&mut self, step: FollowerStep, from: &FakeLog) {
         match step {
             FollowerStep::Ignore => {}
             FollowerStep::StartAt(offset) => *self = FakeLog { start: offset, epochs: Vec::new() },
@@ -57,20 +57,20 @@ impl LogView for FakeLog {
     }
 }
 
-pub fn state(text: &str) -> PartitionState {
+pub(crate) fn state(text: &str) -> PartitionState {
     text.parse().unwrap()
 }
 
-pub fn member(text: &str) -> Member {
+pub(crate) fn member(text: &str) -> Member {
     text.parse().unwrap()
 }
 
-pub const ME: &str = "0.0000000a-1";
-pub const B: &str = "1.0000000b-1";
-pub const C: &str = "2.0000000c-1";
+pub(crate) const ME: &str = "0.0000000a-1";
+pub(crate) const B: &str = "1.0000000b-1";
+pub(crate) const C: &str = "2.0000000c-1";
 
 /// Returns a state with three replicas, leader 0 in epoch 3, and the given partition epoch and ISR.
-pub fn three(partition_epoch: i32, isr: &[&str]) -> PartitionState {
+pub(crate) fn three(partition_epoch: i32, isr: &[&str]) -> PartitionState {
     state(&format!(
         "replicas=0,1,2 leader=0 leaderEpoch=3 partitionEpoch={partition_epoch} isr={} elr=",
         isr.join(",")
@@ -78,21 +78,21 @@ pub fn three(partition_epoch: i32, isr: &[&str]) -> PartitionState {
 }
 
 /// Returns the leader's log, which has 10 records.
-pub fn log() -> FakeLog {
+pub(crate) fn log() -> FakeLog {
     FakeLog::of(&[1, 1, 1, 1, 1, 2, 2, 2, 2, 2])
 }
 
-pub fn lead_at(state: &PartitionState, leadership: Leadership, min: usize, now_ms: i64) -> Leader {
+pub(crate) fn lead_at(state: &PartitionState, leadership: Leadership, min: usize, now_ms: i64) -> Leader {
     Leader::new(member(ME), state, leadership, &Conditions { min_in_sync: min, now_ms, ..conditions(10) })
         .unwrap()
 }
 
-pub fn lead(state: &PartitionState, min: usize) -> Leader {
+pub(crate) fn lead(state: &PartitionState, min: usize) -> Leader {
     lead_at(state, Leadership::Elected, min, 0)
 }
 
 /// Returns a fetch from a follower whose log is a prefix of the leader's.
-pub fn fetch(replica: &str, offset: i64) -> FollowerFetch {
+pub(crate) fn fetch(replica: &str, offset: i64) -> FollowerFetch {
     let last_epoch = match offset {
         0 => -1,
         1..=5 => 1,
@@ -102,29 +102,29 @@ pub fn fetch(replica: &str, offset: i64) -> FollowerFetch {
     FollowerFetch { replica: member(replica), leader_epoch: 3, offset, last_epoch }
 }
 
-pub fn fetched(leader: &mut Leader, replica: &str, offset: i64) -> Served {
+pub(crate) fn fetched(leader: &mut Leader, replica: &str, offset: i64) -> Served {
     fetched_at(leader, replica, offset, 0)
 }
 
-pub fn fetched_at(leader: &mut Leader, replica: &str, offset: i64, now_ms: i64) -> Served {
+pub(crate) fn fetched_at(leader: &mut Leader, replica: &str, offset: i64, now_ms: i64) -> Served {
     let mut log = log();
     log.epochs.extend([3; 10]);
     leader.serve_fetch(&fetch(replica, offset), &log, now_ms)
 }
 
-pub fn all_healthy(_: i32) -> PeerHealth {
+pub(crate) fn all_healthy(_: i32) -> PeerHealth {
     PeerHealth::Well
 }
 
 /// Returns a health function that reports the selected brokers as dead.
-pub fn dead(is_dead: impl Fn(i32) -> bool) -> impl Fn(i32) -> PeerHealth {
+pub(crate) fn dead(is_dead: impl Fn(i32) -> bool) -> impl Fn(i32) -> PeerHealth {
     move |id| if is_dead(id) { PeerHealth::Dead } else { PeerHealth::Well }
 }
 
-pub fn conditions(log_end: i64) -> Conditions {
+pub(crate) fn conditions(log_end: i64) -> Conditions {
     Conditions { log_end, durable_end: log_end, high_watermark: 0, min_in_sync: 2, now_ms: 0 }
 }
 
-pub fn follow(replica: &str) -> Follower {
+pub(crate) fn follow(replica: &str) -> Follower {
     Follower::new(member(replica), 0, 3, 0)
 }

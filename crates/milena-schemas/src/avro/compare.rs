@@ -37,7 +37,7 @@ const MISSING_DEFAULT: Rule = Rule {
                in the {writer} schema",
 };
 
-pub fn compare(reader: &Schema, writer: &Schema) -> Result<Findings, Error> {
+pub(crate) fn compare(reader: &Schema, writer: &Schema) -> Result<Findings, Error> {
     Comparison { reader, writer, records: HashMap::new(), budget: Budget::new() }.compare(
         reader.root,
         writer.root,

@@ -8,7 +8,7 @@ use crate::mismatch::Mismatch;
 use crate::{Dialect, Error};
 
 impl Schema {
-    pub fn decode(&self, dialect: Dialect, payload: &[u8]) -> Result<String, Error> {
+    pub(crate) fn decode(&self, dialect: Dialect, payload: &[u8]) -> Result<String, Error> {
         let mut decoder = Decoder {
             schema: self,
             dialect,

@@ -10,7 +10,7 @@ use crate::mismatch::{Mismatch, list};
 use crate::{Dialect, Error};
 
 impl Schema {
-    pub fn encode(&self, dialect: Dialect, value: &Json, out: &mut Vec<u8>) -> Result<(), Error> {
+    pub(crate) fn encode(&self, dialect: Dialect, value: &Json, out: &mut Vec<u8>) -> Result<(), Error> {
         let size = value.to_line().len();
         let mut encoder =
             Encoder { schema: self, dialect, out, size, budget: &mut Budget::new(), in_default: false };

@@ -13,7 +13,7 @@ const DAY: i128 = 86_400 * SECOND;
 
 /// A logical type. Time variants hold the length of their unit in nanoseconds.
 #[derive(Clone, Copy, Debug)]
-pub enum Logical {
+pub(crate) enum Logical {
     Date,
     Time(i128),
     Timestamp(i128),
@@ -25,7 +25,7 @@ pub enum Logical {
 impl Logical {
     /// Returns the logical type in `json`. A logical type that is invalid for `kind` is ignored, as the specification
     /// requires.
-    pub fn find(kind: &Kind, json: &Json) -> Option<Self> {
+    pub(crate) fn find(kind: &Kind, json: &Json) -> Option<Self> {
         Some(match (json.get_str("logicalType")?, kind) {
             ("date", Kind::Int) => Self::Date,
             ("time-millis", Kind::Int) => Self::Time(1_000_000),
@@ -46,7 +46,7 @@ impl Logical {
         })
     }
 
-    pub fn describe(self) -> String {
+    pub(crate) fn describe(self) -> String {
         match self {
             Self::Date => "a date such as \"2024-05-17\"".to_owned(),
             Self::Time(_) => "a time such as \"14:30:00\"".to_owned(),
@@ -63,7 +63,7 @@ impl Logical {
     }
 
     /// Formats a date or time. Returns `None` if it is out of range, and the caller then writes the number.
-    pub fn format_integer(self, value: i64) -> Option<String> {
+    pub(crate) fn format_integer(self, value: i64) -> Option<String> {
         let after_epoch = |unit: i128| {
             let nanoseconds = i128::from(value) * unit;
             let duration = SignedDuration::new(
@@ -84,7 +84,7 @@ impl Logical {
     }
 
     /// Parses a date or time. Precision below the unit is truncated, as serializers do.
-    pub fn parse_integer(self, text: &str) -> Option<i64> {
+    pub(crate) fn parse_integer(self, text: &str) -> Option<i64> {
         // Reject text without `-` or `:`. Otherwise a number such as `20240517` would be parsed as a date in
         // ISO 8601's basic format.
         if !text.contains(['-', ':']) {
@@ -101,7 +101,7 @@ impl Logical {
     }
 
     /// Returns whether `bytes` are a value of this type.
-    pub fn allows(self, bytes: &[u8]) -> bool {
+    pub(crate) fn allows(self, bytes: &[u8]) -> bool {
         let Self::Decimal { precision, .. } = self else { return true };
         decimal::count_digits(bytes)
             .is_some_and(|digits| i64::try_from(digits).is_ok_and(|digits| digits <= precision))
@@ -109,7 +109,7 @@ impl Logical {
 
     /// Formats a decimal or a UUID. Some serializers pad a decimal that has no fixed size. Each byte of such
     /// padding becomes a leading zero, so that [`Self::parse_bytes`] restores it.
-    pub fn format_bytes(self, bytes: &[u8], is_fixed: bool) -> Option<String> {
+    pub(crate) fn format_bytes(self, bytes: &[u8], is_fixed: bool) -> Option<String> {
         match self {
             Self::Decimal { scale, .. } if !bytes.is_empty() => {
                 let mut text = decimal::format(bytes, scale)?;
@@ -128,7 +128,7 @@ impl Logical {
 
     /// Converts the text of a decimal or a UUID to its Avro bytes. `size` is the length in bytes if the
     /// underlying Avro type is `fixed`.
-    pub fn parse_bytes(self, text: &str, size: Option<usize>) -> Option<Vec<u8>> {
+    pub(crate) fn parse_bytes(self, text: &str, size: Option<usize>) -> Option<Vec<u8>> {
         match self {
             Self::Decimal { precision, scale } => {
                 let number = Decimal::parse(text)?.rescale(scale)?;

@@ -13,7 +13,7 @@ const TYPE_KEYWORDS: &[&str] =
 const FIELD_KEYWORDS: &[&str] = &["name", "type", "doc", "default", "order", "aliases"];
 
 impl Schema {
-    pub fn parse(text: &str, references: &[Reference]) -> Result<Self, Error> {
+    pub(crate) fn parse(text: &str, references: &[Reference]) -> Result<Self, Error> {
         let mut schema = Self { types: Vec::new(), first_own: 0, root: 0 };
         let (mut names, mut budget) = (HashMap::new(), Budget::new());
         for Reference { name, text } in references {
@@ -62,7 +62,7 @@ impl Schema {
         Ok(())
     }
 
-    pub fn check_defaults(&self) -> Result<(), Error> {
+    pub(crate) fn check_defaults(&self) -> Result<(), Error> {
         let mut budget = Budget::new();
         for record in self.types.iter().skip(self.first_own) {
             let Kind::Record { fields, .. } = &record.kind else { continue };

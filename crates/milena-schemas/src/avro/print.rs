@@ -7,12 +7,12 @@ use crate::json::{Json, Members, sort_members};
 use crate::limits::MAX_DEPTH;
 
 impl Schema {
-    pub fn print(&self, normalize: bool) -> String {
+    pub(crate) fn print(&self, normalize: bool) -> String {
         Printer { schema: self, normalize, first_inline: self.first_own, printed: HashSet::new() }.print()
     }
 
     /// Prints the schema with referenced types inlined.
-    pub fn print_resolved(&self) -> String {
+    pub(crate) fn print_resolved(&self) -> String {
         Printer { schema: self, normalize: false, first_inline: 0, printed: HashSet::new() }.print()
     }
 }

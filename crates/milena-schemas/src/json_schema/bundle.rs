@@ -20,11 +20,11 @@ use crate::limits::{Budget, check_depth};
 use crate::{Error, check_memory};
 
 /// URI of the bundled document in the resource registry of the `jsonschema` crate.
-pub const BUNDLE_URI: &str = "urn:milena:bundle";
+pub(crate) const BUNDLE_URI: &str = "urn:milena:bundle";
 /// A custom JSON Schema keyword that is added to every subschema to bound the cost of validation. Each time
 /// the validator reaches the keyword, the limits on nesting depth and total work are checked. The keyword's
 /// value lists the subschema's estimated work, its `pattern`, and the patterns of its `patternProperties`.
-pub const GUARD_KEYWORD: &str = "x-guard";
+pub(crate) const GUARD_KEYWORD: &str = "x-guard";
 /// Estimated peak memory for compiling one subschema, in bytes.
 const BYTES_PER_SUBSCHEMA: usize = 8 << 10;
 /// Keywords whose subschemas apply to the same value as their parent.
@@ -32,7 +32,7 @@ const IN_PLACE: &[&str] =
     &["$ref", "allOf", "anyOf", "oneOf", "not", "if", "then", "else", "dependencies", "dependentSchemas"];
 
 /// Returns `jsonschema` options that never fetch a document and that limit each pattern.
-pub fn options<'a>() -> ValidationOptions<'a> {
+pub(crate) fn options<'a>() -> ValidationOptions<'a> {
     let patterns =
         PatternOptions::fancy_regex().backtrack_limit(MAX_BACKTRACKS).size_limit(MAX_PATTERN_BYTES);
     jsonschema::options().offline().with_draft(Draft::Draft202012).with_pattern_options(patterns)
@@ -41,7 +41,7 @@ pub fn options<'a>() -> ValidationOptions<'a> {
 /// The patterns of a schema. An unsupported pattern maps to `None`.
 type Patterns = HashMap<String, Option<Arc<DryRun>>>;
 
-pub fn build(schema: &Schema) -> Result<(Value, Patterns), Error> {
+pub(crate) fn build(schema: &Schema) -> Result<(Value, Patterns), Error> {
     let (dialect, mut budget) = (Dialect::of(&schema.json), Budget::new());
     let mut bundler = Bundler {
         index: schema.index(dialect, &mut budget)?,

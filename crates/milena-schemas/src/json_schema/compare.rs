@@ -13,7 +13,7 @@ use crate::decimal::Decimal;
 use crate::json::Json;
 use crate::limits::Budget;
 
-pub fn compare(reader: &Schema, writer: &Schema, lenient: bool) -> Result<Findings, Error> {
+pub(crate) fn compare(reader: &Schema, writer: &Schema, lenient: bool) -> Result<Findings, Error> {
     let mut comparison = Comparison {
         lenient,
         known: HashMap::new(),

@@ -9,7 +9,7 @@ use std::str::Chars;
 type Input<'a> = Peekable<Chars<'a>>;
 
 /// Returns a description of the first syntax error in `pattern`.
-pub fn check(pattern: &str) -> Result<(), &'static str> {
+pub(crate) fn check(pattern: &str) -> Result<(), &'static str> {
     let input = &mut pattern.chars().peekable();
     let (mut open_groups, mut is_repeatable) = (0_usize, false);
     while let Some(character) = input.next() {

@@ -13,7 +13,7 @@ use crate::{Error, Reference};
 
 /// The JSON types and the keywords that apply to each: the type's name, its keywords with a numeric or
 /// boolean value, and its other keywords.
-pub const TYPES: [(&str, &[&str], &[&str]); 6] = [
+pub(crate) const TYPES: [(&str, &[&str], &[&str]); 6] = [
     (
         "array",
         &["minItems", "maxItems", "uniqueItems", "minContains", "maxContains"],
@@ -58,7 +58,7 @@ const CLASSIC: &[&str] = &["dependencies", "format"];
 /// The JSON Schema draft that a schema's `$schema` keyword names. Draft 7 is the default, and draft 6 is
 /// treated as draft 7.
 #[derive(Clone, Copy, PartialEq, PartialOrd)]
-pub enum Dialect {
+pub(crate) enum Dialect {
     Draft4,
     Draft7,
     Draft2019,
@@ -66,13 +66,13 @@ pub enum Dialect {
 }
 
 impl Dialect {
-    pub fn of(root: &Json) -> Self {
+    pub(crate) fn of(root: &Json) -> Self {
         let url = root.get_str("$schema").unwrap_or_default();
         let drafts = [("2020-12", Self::Draft2020), ("2019-09", Self::Draft2019), ("draft-04", Self::Draft4)];
         drafts.into_iter().find(|(name, _)| url.contains(name)).map_or(Self::Draft7, |(_, draft)| draft)
     }
 
-    pub fn is_modern(self) -> bool {
+    pub(crate) fn is_modern(self) -> bool {
         self >= Self::Draft2019
     }
 
@@ -80,12 +80,12 @@ impl Dialect {
         if self == Self::Draft4 { "id" } else { "$id" }
     }
 
-    pub fn has_keyword(self, keyword: &str) -> bool {
+    pub(crate) fn has_keyword(self, keyword: &str) -> bool {
         !(if self.is_modern() { CLASSIC } else { MODERN }).contains(&keyword)
     }
 
     /// Returns the value of `keyword`, unless this draft ignores it.
-    pub fn get<'a>(self, json: &'a Json, keyword: &str) -> Option<&'a Json> {
+    pub(crate) fn get<'a>(self, json: &'a Json, keyword: &str) -> Option<&'a Json> {
         json.get(keyword).filter(|_| self.has_keyword(keyword))
     }
 
@@ -137,7 +137,7 @@ impl Dialect {
 }
 
 impl Schema {
-    pub fn parse(text: &str, references: &[Reference]) -> Result<Self, Error> {
+    pub(crate) fn parse(text: &str, references: &[Reference]) -> Result<Self, Error> {
         let json = Json::parse(text).map_err(|error| Error(format!("not JSON: {error}")))?;
         let mut documents = Vec::new();
         for Reference { name, text } in references {
@@ -152,7 +152,7 @@ impl Schema {
 
     /// Rejects invalid keyword values, such as a malformed `pattern`. Only newly registered schemas are
     /// checked, so that stored schemas stay readable.
-    pub fn check_keywords(&self) -> Result<(), Error> {
+    pub(crate) fn check_keywords(&self) -> Result<(), Error> {
         self.load(true).map(drop)
     }
 

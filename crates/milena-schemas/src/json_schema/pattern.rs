@@ -19,13 +19,13 @@ use crate::Error;
 use crate::limits::{Budget, shorten};
 
 /// Maximum size of one compiled automaton, in bytes.
-pub const MAX_PATTERN_BYTES: usize = 1 << 20;
+pub(crate) const MAX_PATTERN_BYTES: usize = 1 << 20;
 /// The same for a pattern that `jsonschema` splits at its leading look-aheads. It ignores our limit for the parts.
 const MAX_SPLIT_PATTERN_BYTES: usize = 10 << 20;
 /// The size limits that a compilation tries in turn, in bytes.
 const SIZE_LIMITS: [usize; 5] = [16 << 10, 48 << 10, 128 << 10, MAX_PATTERN_BYTES, MAX_SPLIT_PATTERN_BYTES];
 /// Maximum number of times that one search backtracks.
-pub const MAX_BACKTRACKS: usize = 20_000;
+pub(crate) const MAX_BACKTRACKS: usize = 20_000;
 /// Number of bytes of a compiled automaton that are charged as one step of the [`Budget`].
 const PATTERN_BYTES_PER_STEP: usize = 32;
 /// Maximum work of one search, and the size of an [`Allowance`]. The unit is one visit to a state of an automaton.
@@ -37,10 +37,10 @@ const SHORT_TEXT: usize = 64;
 
 /// The work that the searches for one record or one comparison may still do.
 #[derive(Clone, Copy)]
-pub struct Allowance(f64);
+pub(crate) struct Allowance(f64);
 
 impl Allowance {
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self(MAX_WORK)
     }
 
@@ -56,7 +56,7 @@ impl Allowance {
 
 /// A compiled regular expression.
 #[derive(Debug)]
-pub struct Matcher {
+pub(crate) struct Matcher {
     /// The pattern as the schema spells it, shortened for error messages.
     name: String,
     regex: Regex,
@@ -68,7 +68,7 @@ pub struct Matcher {
 
 impl Matcher {
     /// Compiles a pattern. Returns `None` if it is oversized, or its syntax is not supported.
-    pub fn compile(source: &str, budget: &mut Budget) -> Result<Option<Self>, Error> {
+    pub(crate) fn compile(source: &str, budget: &mut Budget) -> Result<Option<Self>, Error> {
         compilation::charge_parsing(source, budget)?;
         let Ok(tree) = Expr::parse_tree(source) else { return Ok(None) };
         let automata = compilation::charge_expansion(&tree.expr, budget)?;
@@ -100,7 +100,7 @@ impl Matcher {
     }
 
     /// Returns whether the pattern matches anywhere in `text`, or `None` if the library gives up.
-    pub fn is_found_in(&self, text: &str, allowance: &mut Allowance) -> Result<Option<bool>, Error> {
+    pub(crate) fn is_found_in(&self, text: &str, allowance: &mut Allowance) -> Result<Option<bool>, Error> {
         let worst = match text.len() {
             ..=SHORT_TEXT => Some(self.short_text),
             length => allowance.run(self.short_text.total(0), || self.model.estimate(length)),
@@ -147,7 +147,7 @@ impl Matcher {
 }
 
 /// Proves that a search by `jsonschema` will end soon. That library has no hook for its own searches.
-pub enum DryRun {
+pub(crate) enum DryRun {
     /// A pattern such as `^x-` or `^.{1,9}$`, which `jsonschema` matches in one pass without a regex engine.
     Simple(String),
     /// The same regular expression that `jsonschema` compiles.
@@ -156,7 +156,7 @@ pub enum DryRun {
 
 impl DryRun {
     /// Compiles an ECMA-262 pattern. Returns `None` if it is oversized, or its syntax is not supported.
-    pub fn compile(source: &str, budget: &mut Budget) -> Result<Option<Self>, Error> {
+    pub(crate) fn compile(source: &str, budget: &mut Budget) -> Result<Option<Self>, Error> {
         compilation::charge_parsing(source, budget)?;
         let Ok(translated) = to_rust_regex(source) else { return Ok(None) };
         let Ok(tree) = Expr::parse_tree(&translated) else { return Ok(None) };
@@ -174,7 +174,7 @@ impl DryRun {
     }
 
     /// Fails if searching `text` takes too much work.
-    pub fn check(&self, text: &str, allowance: &mut Allowance) -> Result<(), Error> {
+    pub(crate) fn check(&self, text: &str, allowance: &mut Allowance) -> Result<(), Error> {
         match self {
             Self::Regex(matcher) => matcher.is_found_in(text, allowance).map(drop),
             Self::Simple(source) => {

@@ -8,13 +8,13 @@ use crate::json::Json;
 use crate::limits::{Budget, check_name_length, shorten};
 
 /// A schema with the base URL that its `$id` and `$ref` are relative to.
-pub type ScopedSchema<'a> = (&'a Json, Rc<str>);
+pub(crate) type ScopedSchema<'a> = (&'a Json, Rc<str>);
 
 /// The target of a `$ref` to a JSON Schema meta-schema. The meta-schemas are not included in this crate, so
 /// such a `$ref` accepts every value.
 static EMPTY_SCHEMA: Json = Json::Object(Vec::new());
 
-pub struct Index<'a> {
+pub(crate) struct Index<'a> {
     /// The keyword that sets a schema's URL: `$id`, or `id` in draft 4.
     id_keyword: &'static str,
     /// Documents by name and by `$id`, and anchors by `URL#anchor`.
@@ -39,11 +39,16 @@ impl<'a> Scope<'a> {
 }
 
 impl<'a> Index<'a> {
-    pub fn new(id_keyword: &'static str) -> Self {
+    pub(crate) fn new(id_keyword: &'static str) -> Self {
         Self { id_keyword, targets: HashMap::new(), scopes: HashMap::new() }
     }
 
-    pub fn add_document(&mut self, url: &str, document: &'a Json, budget: &mut Budget) -> Result<(), Error> {
+    pub(crate) fn add_document(
+        &mut self,
+        url: &str,
+        document: &'a Json,
+        budget: &mut Budget,
+    ) -> Result<(), Error> {
         check_name_length(url)?;
         let url: Rc<str> = join("", url).into();
         self.targets.insert(url.to_string(), (document, url.clone()));
@@ -68,7 +73,7 @@ impl<'a> Index<'a> {
     }
 
     /// Returns the base URL that applies inside `json`.
-    pub fn enter(&self, json: &Json, outer: &Rc<str>) -> Result<Rc<str>, Error> {
+    pub(crate) fn enter(&self, json: &Json, outer: &Rc<str>) -> Result<Rc<str>, Error> {
         base_url(json.get_str(self.id_keyword), outer)
     }
 
@@ -85,7 +90,7 @@ impl<'a> Index<'a> {
         Ok(scope)
     }
 
-    pub fn find(
+    pub(crate) fn find(
         &mut self,
         reference: &str,
         base: &str,

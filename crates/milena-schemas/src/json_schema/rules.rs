@@ -28,7 +28,7 @@ const fn rule(name: &'static str, sentence: &'static str) -> Rule {
 
 /// A keyword that sets a numeric limit, such as `maxLength`, and the incompatibilities to report if the
 /// reader schema adds or tightens it.
-pub struct Bound {
+pub(crate) struct Bound {
     pub keyword: &'static str,
     pub is_upper: bool,
     pub added: Rule,
@@ -43,7 +43,7 @@ const fn lower(keyword: &'static str, added: &'static str, tightened: &'static s
     Bound { keyword, is_upper: false, added: rule(added, ADDED), tightened: rule(tightened, HIGHER) }
 }
 
-pub const BOUNDS: [Bound; 12] = [
+pub(crate) const BOUNDS: [Bound; 12] = [
     upper("maxLength", "MAX_LENGTH_ADDED", "MAX_LENGTH_DECREASED"),
     lower("minLength", "MIN_LENGTH_ADDED", "MIN_LENGTH_INCREASED"),
     upper("maximum", "MAXIMUM_ADDED", "MAXIMUM_DECREASED"),
@@ -60,7 +60,7 @@ pub const BOUNDS: [Bound; 12] = [
 
 /// The keywords and incompatibility names for one kind of content: an object's properties or an array's
 /// items. The same compatibility check handles both.
-pub struct ContentRules {
+pub(crate) struct ContentRules {
     pub additional: &'static str,
     pub additional_removed: Rule,
     pub additional_narrowed: Rule,
@@ -72,7 +72,7 @@ pub struct ContentRules {
     pub added_uncovered: Rule,
 }
 
-pub const PROPERTIES: ContentRules = ContentRules {
+pub(crate) const PROPERTIES: ContentRules = ContentRules {
     additional: "additionalProperties",
     additional_removed: rule("ADDITIONAL_PROPERTIES_REMOVED", FEWER),
     additional_narrowed: rule("ADDITIONAL_PROPERTIES_NARROWED", FEWER),
@@ -87,7 +87,7 @@ pub const PROPERTIES: ContentRules = ContentRules {
     added_uncovered: rule("PROPERTY_ADDED_NOT_COVERED_BY_PARTIALLY_OPEN_CONTENT_MODEL", ADDED_UNCOVERED),
 };
 
-pub const ITEMS: ContentRules = ContentRules {
+pub(crate) const ITEMS: ContentRules = ContentRules {
     additional: "additionalItems",
     additional_removed: rule("ADDITIONAL_ITEMS_REMOVED", FEWER),
     additional_narrowed: rule("ADDITIONAL_ITEMS_NARROWED", FEWER),
@@ -99,31 +99,33 @@ pub const ITEMS: ContentRules = ContentRules {
     added_uncovered: rule("ITEM_ADDED_NOT_COVERED_BY_PARTIALLY_OPEN_CONTENT_MODEL", ADDED_UNCOVERED),
 };
 
-pub const SCHEMA_ADDED: Rule = rule("SCHEMA_ADDED", ADDED);
-pub const TYPE_CHANGED: Rule = rule("TYPE_CHANGED", OTHER_TYPE);
-pub const TYPE_NARROWED: Rule = rule("TYPE_NARROWED", OTHER_TYPE);
-pub const PATTERN_ADDED: Rule = rule("PATTERN_ADDED", ADDED);
-pub const PATTERN_CHANGED: Rule = rule("PATTERN_CHANGED", DIFFERENT);
-pub const MULTIPLE_ADDED: Rule = rule("MULTIPLE_OF_ADDED", ADDED);
-pub const MULTIPLE_EXPANDED: Rule = rule("MULTIPLE_OF_EXPANDED", HIGHER);
-pub const MULTIPLE_CHANGED: Rule = rule("MULTIPLE_OF_CHANGED", DIFFERENT);
-pub const UNIQUE_ADDED: Rule = rule("UNIQUE_ITEMS_ADDED", ADDED);
-pub const ENUM_NARROWED: Rule = rule("ENUM_ARRAY_NARROWED", FEWER);
-pub const ENUM_CHANGED: Rule = rule("ENUM_ARRAY_CHANGED", DIFFERENT);
-pub const NOT_EXTENDED: Rule = rule("NOT_TYPE_EXTENDED", FEWER);
-pub const COMBINATION_CHANGED: Rule = rule("COMBINED_TYPE_CHANGED", OTHER_TYPE);
-pub const PARTS_CHANGED: Rule = rule("COMBINED_TYPE_SUBSCHEMAS_CHANGED", OTHER_TYPE);
-pub const PRODUCT_EXTENDED: Rule = rule("PRODUCT_TYPE_EXTENDED", MORE_CONSTRAINTS);
-pub const SUM_NARROWED: Rule = rule("SUM_TYPE_NARROWED", FEWER);
-pub const REQUIRED_ADDED: Rule = rule("REQUIRED_ATTRIBUTE_ADDED", NOW_REQUIRED);
-pub const REQUIRED_ADDED_TO_UNOPEN: Rule =
+pub(crate) const SCHEMA_ADDED: Rule = rule("SCHEMA_ADDED", ADDED);
+pub(crate) const TYPE_CHANGED: Rule = rule("TYPE_CHANGED", OTHER_TYPE);
+pub(crate) const TYPE_NARROWED: Rule = rule("TYPE_NARROWED", OTHER_TYPE);
+pub(crate) const PATTERN_ADDED: Rule = rule("PATTERN_ADDED", ADDED);
+pub(crate) const PATTERN_CHANGED: Rule = rule("PATTERN_CHANGED", DIFFERENT);
+pub(crate) const MULTIPLE_ADDED: Rule = rule("MULTIPLE_OF_ADDED", ADDED);
+pub(crate) const MULTIPLE_EXPANDED: Rule = rule("MULTIPLE_OF_EXPANDED", HIGHER);
+pub(crate) const MULTIPLE_CHANGED: Rule = rule("MULTIPLE_OF_CHANGED", DIFFERENT);
+pub(crate) const UNIQUE_ADDED: Rule = rule("UNIQUE_ITEMS_ADDED", ADDED);
+pub(crate) const ENUM_NARROWED: Rule = rule("ENUM_ARRAY_NARROWED", FEWER);
+pub(crate) const ENUM_CHANGED: Rule = rule("ENUM_ARRAY_CHANGED", DIFFERENT);
+pub(crate) const NOT_EXTENDED: Rule = rule("NOT_TYPE_EXTENDED", FEWER);
+pub(crate) const COMBINATION_CHANGED: Rule = rule("COMBINED_TYPE_CHANGED", OTHER_TYPE);
+pub(crate) const PARTS_CHANGED: Rule = rule("COMBINED_TYPE_SUBSCHEMAS_CHANGED", OTHER_TYPE);
+pub(crate) const PRODUCT_EXTENDED: Rule = rule("PRODUCT_TYPE_EXTENDED", MORE_CONSTRAINTS);
+pub(crate) const SUM_NARROWED: Rule = rule("SUM_TYPE_NARROWED", FEWER);
+pub(crate) const REQUIRED_ADDED: Rule = rule("REQUIRED_ATTRIBUTE_ADDED", NOW_REQUIRED);
+pub(crate) const REQUIRED_ADDED_TO_UNOPEN: Rule =
     rule("REQUIRED_PROPERTY_ADDED_TO_UNOPEN_CONTENT_MODEL", NOW_REQUIRED);
-pub const REQUIRED_ADDED_TO_OPEN: Rule = rule("REQUIRED_PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL", NOW_REQUIRED);
-pub const DEFAULTED_ADDED_TO_OPEN: Rule =
+pub(crate) const REQUIRED_ADDED_TO_OPEN: Rule =
+    rule("REQUIRED_PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL", NOW_REQUIRED);
+pub(crate) const DEFAULTED_ADDED_TO_OPEN: Rule =
     rule("REQUIRED_PROPERTY_WITH_DEFAULT_ADDED_TO_OPEN_CONTENT_MODEL", ADDED_TO_OPEN);
-pub const OPTIONAL_ADDED_TO_OPEN: Rule = rule("OPTIONAL_PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL", ADDED_TO_OPEN);
-pub const ITEM_ADDED_TO_OPEN: Rule = rule("ITEM_ADDED_TO_OPEN_CONTENT_MODEL", ADDED_TO_OPEN);
-pub const DEPENDENCY_ADDED: Rule = rule("DEPENDENCY_ARRAY_ADDED", ADDED);
-pub const DEPENDENCY_EXTENDED: Rule = rule("DEPENDENCY_ARRAY_EXTENDED", MORE_CONSTRAINTS);
-pub const DEPENDENCY_CHANGED: Rule = rule("DEPENDENCY_ARRAY_CHANGED", DIFFERENT);
-pub const DEPENDENCY_SCHEMA_ADDED: Rule = rule("DEPENDENCY_SCHEMA_ADDED", ADDED);
+pub(crate) const OPTIONAL_ADDED_TO_OPEN: Rule =
+    rule("OPTIONAL_PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL", ADDED_TO_OPEN);
+pub(crate) const ITEM_ADDED_TO_OPEN: Rule = rule("ITEM_ADDED_TO_OPEN_CONTENT_MODEL", ADDED_TO_OPEN);
+pub(crate) const DEPENDENCY_ADDED: Rule = rule("DEPENDENCY_ARRAY_ADDED", ADDED);
+pub(crate) const DEPENDENCY_EXTENDED: Rule = rule("DEPENDENCY_ARRAY_EXTENDED", MORE_CONSTRAINTS);
+pub(crate) const DEPENDENCY_CHANGED: Rule = rule("DEPENDENCY_ARRAY_CHANGED", DIFFERENT);
+pub(crate) const DEPENDENCY_SCHEMA_ADDED: Rule = rule("DEPENDENCY_SCHEMA_ADDED", ADDED);

@@ -30,7 +30,7 @@ thread_local! {
 }
 
 impl Schema {
-    pub fn encode(&self, value: &Json, out: &mut Vec<u8>) -> Result<(), Error> {
+    pub(crate) fn encode(&self, value: &Json, out: &mut Vec<u8>) -> Result<(), Error> {
         let validator = self.validator.get_or_init(|| self.compile()).as_ref().map_err(Error::clone)?;
         let instance = value.to_value()?;
         let allowance = &mut Allowance::new();

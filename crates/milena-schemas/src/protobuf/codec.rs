@@ -32,12 +32,12 @@ pub(super) struct Codec {
 }
 
 impl Codec {
-    pub fn field_by_number(&self, number: i32) -> Option<&Field> {
+    pub(crate) fn field_by_number(&self, number: i32) -> Option<&Field> {
         self.fields.get(*self.by_number.get(&number)?)
     }
 
     /// Finds a field by its declared name or its JSON name.
-    pub fn field_by_name(&self, name: &str) -> Option<&Field> {
+    pub(crate) fn field_by_name(&self, name: &str) -> Option<&Field> {
         self.fields.get(*self.by_name.get(name)?)
     }
 }

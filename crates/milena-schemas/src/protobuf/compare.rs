@@ -40,7 +40,7 @@ const NOW_EXCLUSIVE: &str =
 const SEVERAL_MOVED: Rule = Rule { name: "MULTIPLE_FIELDS_MOVED_TO_ONEOF", sentence: NOW_EXCLUSIVE };
 const MOVED_TO_EXISTING: Rule = Rule { name: "FIELD_MOVED_TO_EXISTING_ONEOF", sentence: NOW_EXCLUSIVE };
 
-pub fn compare(reader: &Schema, writer: &Schema) -> Result<Findings, Error> {
+pub(crate) fn compare(reader: &Schema, writer: &Schema) -> Result<Findings, Error> {
     let mut comparison = Comparison { reader, writer, imported: HashMap::new(), budget: Budget::new() };
     let mut found = Findings::default();
     if reader.file.package != writer.file.package {

@@ -23,7 +23,7 @@ const BYTES_PER_MESSAGE: usize = 1024;
 const BYTES_PER_VALUE: usize = 128;
 
 impl Schema {
-    pub fn decode(&self, payload: &[u8]) -> Result<String, Error> {
+    pub(crate) fn decode(&self, payload: &[u8]) -> Result<String, Error> {
         let mut input = Reader(payload);
         let id = self.read_indexes(&mut input)?;
         let mut decoder = Decoder {

@@ -22,7 +22,7 @@ use crate::limits::{Budget, shorten};
 use crate::mismatch::{Mismatch, list};
 
 impl Schema {
-    pub fn encode(&self, value: &Json, name: Option<&str>, out: &mut Vec<u8>) -> Result<(), Error> {
+    pub(crate) fn encode(&self, value: &Json, name: Option<&str>, out: &mut Vec<u8>) -> Result<(), Error> {
         let mut all = Vec::new();
         self.list_messages(self.record_scope(), &[], &mut all);
         let wanted = name.map(|name| name.trim_start_matches('.'));

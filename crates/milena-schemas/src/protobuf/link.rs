@@ -8,7 +8,7 @@ use crate::limits::shorten;
 use crate::{Error, Format, Reference, check_memory, estimate_memory};
 
 impl Schema {
-    pub fn parse(text: &str, references: &[Reference]) -> Result<Self, Error> {
+    pub(crate) fn parse(text: &str, references: &[Reference]) -> Result<Self, Error> {
         let mut schema = Self::default();
         for Reference { name, text } in references {
             let file = schema.add_file(text).map_err(|error| Error(format!("reference {name}: {error}")))?;
@@ -123,6 +123,10 @@ fn candidates<'a>(scope: &'a str, name: &'a str) -> impl Iterator<Item = String>
     std::iter::successors(Some(scope), outer).map(move |scope| qualify(scope, name))
 }
 
-pub fn resolve<'a, T>(names: &'a HashMap<String, T>, scope: &str, name: &str) -> Option<(&'a String, &'a T)> {
+pub(crate) fn resolve<'a, T>(
+    names: &'a HashMap<String, T>,
+    scope: &str,
+    name: &str,
+) -> Option<(&'a String, &'a T)> {
     candidates(scope, name).find_map(|full| names.get_key_value(&full))
 }

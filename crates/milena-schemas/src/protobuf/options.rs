@@ -5,10 +5,10 @@ use super::raw::{Raw, put_bytes, put_integer};
 use super::source::unescape_name;
 use crate::Error;
 
-pub type Options = Vec<(String, Constant)>;
+pub(crate) type Options = Vec<(String, Constant)>;
 
 #[derive(Clone, Debug, PartialEq)]
-pub enum Constant {
+pub(crate) enum Constant {
     Text(String),
     /// A number, `true`, `false` or an enum value.
     Word(String),
@@ -16,7 +16,7 @@ pub enum Constant {
     Map(Options),
 }
 
-pub enum Shape {
+pub(crate) enum Shape {
     Text,
     Texts,
     /// An enum or boolean option, with the names of its values. A name's index is its number in a descriptor.
@@ -27,7 +27,7 @@ pub enum Shape {
 
 /// The known Protobuf options of one kind of declaration, each with its field number, name and value type.
 /// They are in the order in which Confluent's registry prints them.
-pub type OptionTable = &'static [(i32, &'static str, Shape)];
+pub(crate) type OptionTable = &'static [(i32, &'static str, Shape)];
 
 const FLAG: Shape = Shape::Words(&["false", "true"]);
 const META: Shape = Shape::Map(&[
@@ -46,7 +46,7 @@ const META: Shape = Shape::Map(&[
     ),
 ]);
 
-pub const FILE: OptionTable = &[
+pub(crate) const FILE: OptionTable = &[
     (1, "java_package", Shape::Text),
     (8, "java_outer_classname", Shape::Text),
     (10, "java_multiple_files", FLAG),
@@ -68,13 +68,13 @@ pub const FILE: OptionTable = &[
     (45, "ruby_package", Shape::Text),
     (1088, "(confluent.file_meta)", META),
 ];
-pub const MESSAGE: OptionTable = &[
+pub(crate) const MESSAGE: OptionTable = &[
     (2, "no_standard_descriptor_accessor", FLAG),
     (3, "deprecated", FLAG),
     (7, "map_entry", FLAG),
     (1088, "(confluent.message_meta)", META),
 ];
-pub const FIELD: OptionTable = &[
+pub(crate) const FIELD: OptionTable = &[
     (1, "ctype", Shape::Words(&["STRING", "CORD", "STRING_PIECE"])),
     (2, "packed", FLAG),
     (6, "jstype", Shape::Words(&["JS_NORMAL", "JS_STRING", "JS_NUMBER"])),
@@ -83,33 +83,33 @@ pub const FIELD: OptionTable = &[
     (17, "retention", Shape::Words(&["RETENTION_UNKNOWN", "RETENTION_RUNTIME", "RETENTION_SOURCE"])),
     (1088, "(confluent.field_meta)", META),
 ];
-pub const ENUM: OptionTable =
+pub(crate) const ENUM: OptionTable =
     &[(2, "allow_alias", FLAG), (3, "deprecated", FLAG), (1088, "(confluent.enum_meta)", META)];
-pub const ENUM_VALUE: OptionTable =
+pub(crate) const ENUM_VALUE: OptionTable =
     &[(1, "deprecated", FLAG), (3, "debug_redact", FLAG), (1088, "(confluent.enum_value_meta)", META)];
-pub const SERVICE: OptionTable = &[(33, "deprecated", FLAG)];
-pub const METHOD: OptionTable = &[
+pub(crate) const SERVICE: OptionTable = &[(33, "deprecated", FLAG)];
+pub(crate) const METHOD: OptionTable = &[
     (33, "deprecated", FLAG),
     (34, "idempotency_level", Shape::Words(&["IDEMPOTENCY_UNKNOWN", "NO_SIDE_EFFECTS", "IDEMPOTENT"])),
 ];
 
 /// Member name used to wrap a list in a map. The `.proto` parser does not accept a list as an option value,
 /// so `[…]` is rewritten to `{ _list_: […] }` before parsing.
-pub const LIST: &str = "_list_";
+pub(crate) const LIST: &str = "_list_";
 /// Field number of `uninterpreted_option`, where the parser stores the options that it reads.
 const UNINTERPRETED: i32 = 999;
 /// Maximum nesting of braces and brackets in an option's value, and maximum number of parts in an option's
 /// name.
 const MAX_NESTING: usize = 32;
 
-pub fn find_flag(options: &Options, name: &str) -> Option<bool> {
+pub(crate) fn find_flag(options: &Options, name: &str) -> Option<bool> {
     options
         .iter()
         .find(|option| option.0 == name)
         .map(|option| matches!(&option.1, Constant::Word(word) if word == "true"))
 }
 
-pub fn read(raw: &Raw<'_>, known: OptionTable) -> Result<Options, Error> {
+pub(crate) fn read(raw: &Raw<'_>, known: OptionTable) -> Result<Options, Error> {
     let mut options = read_known(raw, known)?;
     for option in raw.messages(UNINTERPRETED)? {
         let name_part = |part: &Raw<'_>| {
@@ -266,7 +266,7 @@ fn unquote(quoted: &str) -> Option<Vec<u8>> {
 }
 
 /// Turns `(a).b = 1` into `(a) = { b: 1 }`.
-pub fn nest(name: &str, value: &Constant) -> (String, Constant) {
+pub(crate) fn nest(name: &str, value: &Constant) -> (String, Constant) {
     let Some((extension, path)) = name.split_once(").").filter(|(_, path)| !path.contains('(')) else {
         return (name.to_owned(), value.clone());
     };
@@ -277,7 +277,7 @@ pub fn nest(name: &str, value: &Constant) -> (String, Constant) {
 
 /// Encodes options in the binary form that a descriptor uses. Options that are not in `known` are skipped,
 /// because their field numbers are unknown.
-pub fn write(options: &Options, known: OptionTable) -> Vec<u8> {
+pub(crate) fn write(options: &Options, known: OptionTable) -> Vec<u8> {
     let mut out = Vec::new();
     for (name, value) in options {
         let (name, value) = nest(name, value);

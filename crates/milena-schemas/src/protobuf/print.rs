@@ -9,11 +9,11 @@ use super::{
 
 impl Schema {
     /// Prints the file. Normalizing sorts unordered declarations and writes type names in full.
-    pub fn print(&self, normalize: bool) -> String {
+    pub(crate) fn print(&self, normalize: bool) -> String {
         Printer { schema: self, normalize, with_extensions: true }.print_file()
     }
 
-    pub fn print_without_extensions(&self) -> String {
+    pub(crate) fn print_without_extensions(&self) -> String {
         Printer { schema: self, normalize: false, with_extensions: false }.print_file()
     }
 }

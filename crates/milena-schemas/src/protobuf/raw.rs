@@ -7,7 +7,7 @@ use crate::binary::Reader;
 use crate::limits::check_depth;
 
 #[derive(Clone, Copy)]
-pub enum Value<'a> {
+pub(crate) enum Value<'a> {
     Varint(u64),
     Fixed64(u64),
     Fixed32(u32),
@@ -17,17 +17,17 @@ pub enum Value<'a> {
 
 const VARINT: u64 = 0;
 const FIXED64: u64 = 1;
-pub const BYTES: u64 = 2;
+pub(crate) const BYTES: u64 = 2;
 const GROUP_START: u64 = 3;
 const GROUP_END: u64 = 4;
 const FIXED32: u64 = 5;
 
 /// The values of one message in wire order.
 #[derive(Default)]
-pub struct Raw<'a>(pub Vec<(i32, Value<'a>)>);
+pub(crate) struct Raw<'a>(pub Vec<(i32, Value<'a>)>);
 
 impl<'a> Raw<'a> {
-    pub fn parse(bytes: &'a [u8]) -> Result<Self, Error> {
+    pub(crate) fn parse(bytes: &'a [u8]) -> Result<Self, Error> {
         let (mut input, mut values) = (Reader(bytes), Vec::new());
         while !input.0.is_empty() {
             let tag = input.varint()?;
@@ -37,42 +37,42 @@ impl<'a> Raw<'a> {
         Ok(Self(values))
     }
 
-    pub fn all(&self, number: i32) -> impl Iterator<Item = Value<'a>> {
+    pub(crate) fn all(&self, number: i32) -> impl Iterator<Item = Value<'a>> {
         self.0.iter().filter(move |(candidate, _)| *candidate == number).map(|(_, value)| *value)
     }
 
-    pub fn integer(&self, number: i32) -> Option<u64> {
+    pub(crate) fn integer(&self, number: i32) -> Option<u64> {
         self.all(number).last().map(Value::bits)
     }
 
-    pub fn int32(&self, number: i32) -> Option<i32> {
+    pub(crate) fn int32(&self, number: i32) -> Option<i32> {
         self.integer(number).map(|bits| low_half(bits).cast_signed())
     }
 
-    pub fn flag(&self, number: i32) -> bool {
+    pub(crate) fn flag(&self, number: i32) -> bool {
         self.integer(number).is_some_and(|bits| bits != 0)
     }
 
-    pub fn bytes(&self, number: i32) -> Option<&'a [u8]> {
+    pub(crate) fn bytes(&self, number: i32) -> Option<&'a [u8]> {
         self.all(number).last().map(Value::bytes)
     }
 
-    pub fn text(&self, number: i32) -> Option<String> {
+    pub(crate) fn text(&self, number: i32) -> Option<String> {
         self.all(number).last().map(Value::text)
     }
 
-    pub fn messages(&self, number: i32) -> Result<Vec<Self>, Error> {
+    pub(crate) fn messages(&self, number: i32) -> Result<Vec<Self>, Error> {
         self.all(number).map(|value| Self::parse(value.bytes())).collect()
     }
 
     /// Parses a message field. Returns an empty message if the field is absent.
-    pub fn message(&self, number: i32) -> Result<Self, Error> {
+    pub(crate) fn message(&self, number: i32) -> Result<Self, Error> {
         Self::parse(self.bytes(number).unwrap_or_default())
     }
 }
 
 impl<'a> Value<'a> {
-    pub fn bits(self) -> u64 {
+    pub(crate) fn bits(self) -> u64 {
         match self {
             Self::Varint(bits) | Self::Fixed64(bits) => bits,
             Self::Fixed32(bits) => bits.into(),
@@ -80,15 +80,15 @@ impl<'a> Value<'a> {
         }
     }
 
-    pub fn bytes(self) -> &'a [u8] {
+    pub(crate) fn bytes(self) -> &'a [u8] {
         if let Self::Bytes(bytes) = self { bytes } else { &[] }
     }
 
-    pub fn text(self) -> String {
+    pub(crate) fn text(self) -> String {
         String::from_utf8_lossy(self.bytes()).into_owned()
     }
 
-    pub fn wire_type(self) -> u64 {
+    pub(crate) fn wire_type(self) -> u64 {
         match self {
             Self::Varint(_) => VARINT,
             Self::Fixed64(_) => FIXED64,
@@ -134,12 +134,12 @@ fn put_tag(out: &mut Vec<u8>, number: i32, wire_type: u64) {
     encode_varint(u64::from(number.cast_unsigned()) << 3 | wire_type, out);
 }
 
-pub fn put_integer(out: &mut Vec<u8>, number: i32, value: i64) {
+pub(crate) fn put_integer(out: &mut Vec<u8>, number: i32, value: i64) {
     put_tag(out, number, VARINT);
     encode_varint(value.cast_unsigned(), out);
 }
 
-pub fn put_bytes(out: &mut Vec<u8>, number: i32, bytes: &[u8]) {
+pub(crate) fn put_bytes(out: &mut Vec<u8>, number: i32, bytes: &[u8]) {
     put_tag(out, number, BYTES);
     encode_varint(bytes.len() as u64, out);
     out.extend(bytes);

@@ -40,7 +40,7 @@ fn put_reserved(out: &mut Vec<u8>, numbers: [i32; 2], statements: &[Vec<Reserved
 }
 
 impl Schema {
-    pub fn serialize(&self) -> String {
+    pub(crate) fn serialize(&self) -> String {
         let file = &self.file;
         let mut out = begin("default");
         if !file.package.is_empty() {

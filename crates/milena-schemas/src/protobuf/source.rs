@@ -23,7 +23,7 @@ const DIGIT_MARK: &str = "__x30__";
 
 /// A `FileDescriptorProto`, and the details of the text that it does not preserve.
 #[derive(Default)]
-pub struct Source {
+pub(crate) struct Source {
     pub descriptor: Vec<u8>,
     pub is_text: bool,
     /// Whether the `.proto` text has a `syntax` statement. The descriptor does not show this for proto2,
@@ -35,7 +35,7 @@ pub struct Source {
 }
 
 impl Source {
-    pub fn parse(text: &str) -> Result<Self, Error> {
+    pub(crate) fn parse(text: &str) -> Result<Self, Error> {
         // A `.proto` file is never valid Base64, because it contains a brace or a semicolon.
         if let Ok(descriptor) = STANDARD_NO_PAD.decode(text.trim().trim_end_matches('='))
             && Raw::parse(&descriptor).is_ok()
@@ -144,7 +144,7 @@ fn escape_name(name: &str) -> String {
 }
 
 /// Reverses [`escape_name`].
-pub fn unescape_name(name: String) -> String {
+pub(crate) fn unescape_name(name: String) -> String {
     if name.contains("__x") { name.replace(HYPHEN_MARK, "-").replace(DIGIT_MARK, "") } else { name }
 }
 

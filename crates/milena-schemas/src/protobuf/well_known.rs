@@ -6,15 +6,15 @@ use base64::engine::general_purpose::STANDARD;
 use prost::Message;
 use prost_reflect::DescriptorPool;
 
-pub const ANY: &str = "google.protobuf.Any";
-pub const STRUCT: &str = "google.protobuf.Struct";
-pub const VALUE: &str = "google.protobuf.Value";
-pub const NULL_VALUE: &str = "google.protobuf.NullValue";
-pub const DECIMAL: &str = "confluent.type.Decimal";
+pub(crate) const ANY: &str = "google.protobuf.Any";
+pub(crate) const STRUCT: &str = "google.protobuf.Struct";
+pub(crate) const VALUE: &str = "google.protobuf.Value";
+pub(crate) const NULL_VALUE: &str = "google.protobuf.NullValue";
+pub(crate) const DECIMAL: &str = "confluent.type.Decimal";
 
 /// Messages of `google.protobuf` that have a special JSON form instead of an object with their fields. `Any`
 /// also has one, but is not listed here.
-pub const SPECIAL_JSON: &[&str] = &[
+pub(crate) const SPECIAL_JSON: &[&str] = &[
     "Timestamp",
     "Duration",
     "FieldMask",
@@ -81,18 +81,18 @@ const ENUMS: &[(&str, &str)] = &[
 ];
 
 /// Returns whether `name` is the full name of a message in [`SPECIAL_JSON`].
-pub fn has_special_json(name: &str) -> bool {
+pub(crate) fn has_special_json(name: &str) -> bool {
     name.strip_prefix("google.protobuf.").is_some_and(|short| SPECIAL_JSON.contains(&short))
 }
 
 /// Returns whether the message `name` has the JSON of its only set field: `Struct`, `Value`, `ListValue` and
 /// the wrappers of scalars. `prost-reflect` would change their member order and drop a negative zero.
-pub fn is_transparent(name: &str) -> bool {
+pub(crate) fn is_transparent(name: &str) -> bool {
     name == STRUCT || (has_special_json(name) && name.ends_with("Value"))
 }
 
 /// Returns a file that defines the type `name`, as text or as a descriptor in Base64.
-pub fn find_file(name: &str) -> Option<String> {
+pub(crate) fn find_file(name: &str) -> Option<String> {
     if name.starts_with("google.protobuf.") {
         let pool = DescriptorPool::global();
         let of_enum = || Some(pool.get_enum_by_name(name)?.parent_file());

@@ -6,7 +6,7 @@ fn record(name: &str, fields: &str) -> String {
     format!("{{'type':'record','name':'{name}','fields':[{fields}]}}")
 }
 
-pub const ORDER: &str = "{'type':'record','name':'Order','namespace':'shop','fields':[
+pub(crate) const ORDER: &str = "{'type':'record','name':'Order','namespace':'shop','fields':[
     {'name':'id','type':'long'},
     {'name':'note','type':['null','string'],'default':null},
     {'name':'state','type':{'type':'enum','name':'State','symbols':['NEW','PAID']},'default':'NEW'},

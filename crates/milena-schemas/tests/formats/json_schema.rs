@@ -3,7 +3,8 @@ use milena_schemas::find_lenient_incompatibilities;
 
 use crate::*;
 
-pub const ORDER: &str = "{'title':'Order','type':'object','required':['id'],'additionalProperties':false,
+pub(crate) const ORDER: &str =
+    "{'title':'Order','type':'object','required':['id'],'additionalProperties':false,
     'patternProperties':{'^x-':{'type':'boolean'}},
     'properties':{
         'id':{'type':'integer','minimum':1},

@@ -2,7 +2,7 @@ use milena_schemas::Format::Protobuf;
 
 use crate::*;
 
-pub const ORDER: &str = "// An order.
+pub(crate) const ORDER: &str = "// An order.
     syntax = 'proto3'; package shop;
     import 'google/protobuf/timestamp.proto'; import 'confluent/meta.proto';
     option java_package = 'com.shop';

@@ -75,7 +75,7 @@ impl ObjectFiles {
     ///
     /// # Errors
     /// A file cannot be read, or its content has changed.
-    pub fn load<T: DeserializeOwned>(&self, kind: &str) -> Result<Vec<T>, FileError> {
+    pub(crate) fn load<T: DeserializeOwned>(&self, kind: &str) -> Result<Vec<T>, FileError> {
         let load = |file: &ObjectFile| {
             let object = yaml::read(&file.text.body).map_err(|reason| file.refuse(reason))?;
             match file.has_wrong_checksum() {

@@ -23,7 +23,7 @@ const MAX_REPLICAS: u32 = 1 << 16;
 
 /// A metadata record, reduced to what matters for topics.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum MetadataRecord {
+pub(crate) enum MetadataRecord {
     /// A topic was created.
     Topic { name: String, id: Uuid },
     /// A partition was created, or is listed in a snapshot.
@@ -42,7 +42,7 @@ pub enum MetadataRecord {
 ///
 /// # Errors
 /// The frame is invalid, or a record of a supported type is truncated.
-pub fn decode(value: &[u8]) -> Result<MetadataRecord, String> {
+pub(crate) fn decode(value: &[u8]) -> Result<MetadataRecord, String> {
     let mut cursor = Cursor(value);
     let frame = cursor.unsigned_varint().ok_or("missing frame version")?;
     if frame != FRAME_VERSION {

@@ -3,13 +3,13 @@
 use serde::de::IgnoredAny;
 
 /// A part of a file, with the number of lines before it.
-pub struct Document<'a> {
+pub(crate) struct Document<'a> {
     pub lines_before: usize,
     pub text: &'a str,
 }
 
 /// Splits a file at `---` lines and between concatenated JSON objects.
-pub fn documents(text: &str) -> Vec<Document<'_>> {
+pub(crate) fn documents(text: &str) -> Vec<Document<'_>> {
     let (mut starts, mut position) = (vec![(0, 0)], 0);
     let mut ends = Vec::new();
     for (number, line) in text.split_inclusive('\n').enumerate() {
@@ -52,7 +52,7 @@ impl<'a> Document<'a> {
 
     /// Splits a document that is a list into its `count` items. If the list is not written as `- ` lines,
     /// returns the whole document for each item.
-    pub fn items(&self, count: usize) -> Vec<Document<'a>> {
+    pub(crate) fn items(&self, count: usize) -> Vec<Document<'a>> {
         let mut starts: Vec<(usize, usize)> = Vec::new();
         let (mut position, mut indentation) = (0, None);
         for (number, line) in self.text.split_inclusive('\n').enumerate() {
@@ -75,7 +75,7 @@ impl<'a> Document<'a> {
 
     /// Returns the 1-based line number of the field whose path is `field`. Each key of the path is searched
     /// for from the line of its parent key.
-    pub fn line_of(&self, field: &[&str]) -> usize {
+    pub(crate) fn line_of(&self, field: &[&str]) -> usize {
         let mut found = 0;
         for key in field {
             let (plain, quoted) = (format!("{key}:"), format!("\"{key}\":"));

@@ -10,7 +10,7 @@ use serde_json::{Map, Number, Value};
 ///
 /// # Errors
 /// The text is not valid YAML.
-pub fn read(text: &str) -> Result<Value, serde_yaml::Error> {
+pub(crate) fn read(text: &str) -> Result<Value, serde_yaml::Error> {
     // JSON allows tabs in places where YAML does not.
     if text.trim_start().starts_with('{')
         && let Ok(value) = serde_json::from_str(text)

@@ -10,7 +10,7 @@ const LONGEST_NAME: usize = 11;
 ///
 /// # Errors
 /// A listener is invalid. The message says what is allowed.
-pub fn check(listeners: &[Listener]) -> Result<(), String> {
+pub(crate) fn check(listeners: &[Listener]) -> Result<(), String> {
     for (number, listener) in listeners.iter().enumerate() {
         let Listener { name, port, .. } = listener;
         let legal = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();

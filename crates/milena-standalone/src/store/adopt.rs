@@ -19,7 +19,7 @@ use crate::{
 impl Store {
     /// Creates a KafkaTopic for each topic found in Apache Kafka's data directories, and updates the
     /// KafkaTopics of topics that Apache Kafka has changed. Returns the ids of the new topics.
-    pub fn adopt(&mut self, adoption: &Adoption) -> Result<BTreeSet<Uuid>, FileError> {
+    pub(crate) fn adopt(&mut self, adoption: &Adoption) -> Result<BTreeSet<Uuid>, FileError> {
         let mut new = BTreeSet::new();
         for topic in &adoption.topics {
             let known = self.topics.values().find(|object| object.topic_id() == Some(topic.id)).cloned();
@@ -102,7 +102,7 @@ impl Store {
 
     /// Restores the partition directories that Apache Kafka has renamed to `*-stray`, if their topic has a
     /// KafkaTopic.
-    pub fn take_back_strays(&self, dir: &LogDir) -> Result<(), StorageError> {
+    pub(crate) fn take_back_strays(&self, dir: &LogDir) -> Result<(), StorageError> {
         let known = |tp: &TopicPartition, id| {
             self.topics
                 .values()
@@ -121,7 +121,7 @@ impl Store {
     /// (`new`) get exactly that epoch, without the usual bump, which is safe because no client has seen them
     /// yet. Avoiding the bump matters if Apache Kafka later runs on these directories again, because Kafka's
     /// next leader epoch must be higher than Milena's.
-    pub fn pin(
+    pub(crate) fn pin(
         &mut self,
         adoption: &Adoption,
         new: &BTreeSet<Uuid>,

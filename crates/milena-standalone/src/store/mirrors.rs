@@ -30,7 +30,7 @@ const ALL: &str = "all";
 
 /// All mirrors of this process.
 #[derive(Default)]
-pub struct StoredMirrors {
+pub(crate) struct StoredMirrors {
     all: BTreeMap<String, StoredMirror>,
     records: MirrorRecords,
     rounds: Mirrors,
@@ -74,14 +74,14 @@ impl Store {
     }
 
     /// Returns the KafkaMirrors.
-    pub fn mirrors(&self) -> impl Iterator<Item = &KafkaMirror> {
+    pub(crate) fn mirrors(&self) -> impl Iterator<Item = &KafkaMirror> {
         self.mirrors.all.values().map(|mirror| mirror.object.as_ref())
     }
 
     /// Creates or updates a KafkaMirror from a manifest, and returns "created" or "configured" if it changed.
     /// If a client has requested a cutover, re-applying the manifest does not undo it, unless the manifest's
     /// cutover fields have changed since it was last applied.
-    pub fn apply_mirror(
+    pub(crate) fn apply_mirror(
         &mut self,
         given: &KafkaMirror,
         client: ClientProperties,
@@ -124,14 +124,19 @@ impl Store {
     }
 
     /// Deletes a KafkaMirror. Its topics stay.
-    pub fn delete_mirror(&mut self, name: &str) -> Result<(), FileError> {
+    pub(crate) fn delete_mirror(&mut self, name: &str) -> Result<(), FileError> {
         self.files.remove(OBJECTS, name)?;
         self.mirrors.all.remove(name);
         self.files.remove(APPLIED, name)
     }
 
     /// Sets which cluster should serve a mirror's topics.
-    pub fn set_serving(&mut self, name: &str, serving: Serving, without_source: bool) -> Result<(), Refusal> {
+    pub(crate) fn set_serving(
+        &mut self,
+        name: &str,
+        serving: Serving,
+        without_source: bool,
+    ) -> Result<(), Refusal> {
         let mirror = self.mirrors.all.get_mut(name).ok_or_else(|| no_such_mirror(name))?;
         let mut object = mirror.object.as_ref().clone();
         set_spec(&mut object, KafkaMirrorSpec { serving, ..mirror.object.spec.clone() }, without_source);
@@ -141,13 +146,13 @@ impl Store {
     }
 
     /// Returns whether any KafkaMirror, or leftover state of one, exists.
-    pub fn has_mirrors(&self) -> bool {
+    pub(crate) fn has_mirrors(&self) -> bool {
         !self.mirrors.all.is_empty() || !self.mirrors.records.is_empty()
     }
 
     /// Advances each mirror's cutover or failback, and returns the time until the next call is due. The next
     /// [`Store::decide`] makes partitions start or stop following their source.
-    pub fn step_mirrors(&mut self, reports: &Reports) -> Result<Duration, FileError> {
+    pub(crate) fn step_mirrors(&mut self, reports: &Reports) -> Result<Duration, FileError> {
         let StoredMirrors { all, records, rounds, begun } = &mut self.mirrors;
         let wanted = |mirror: &StoredMirror| WantedMirror {
             object: mirror.object.clone(),

@@ -12,7 +12,7 @@ use crate::{
 
 impl Store {
     /// Stores `--config` values for later starts.
-    pub fn remember_config(&mut self, config: &Config) -> Result<(), FileError> {
+    pub(crate) fn remember_config(&mut self, config: &Config) -> Result<(), FileError> {
         if *config == remembered_config(&self.cluster) {
             return Ok(());
         }
@@ -25,7 +25,7 @@ impl Store {
     }
 
     /// Forgets the remembered values that a new `spec.config` of the KafkaCluster changes.
-    pub fn forget_replaced_config(&mut self, new: &Config) -> Result<(), FileError> {
+    pub(crate) fn forget_replaced_config(&mut self, new: &Config) -> Result<(), FileError> {
         let mut config = remembered_config(&self.cluster);
         config.retain(|name, _| {
             let is_time = matches!(name.as_str(), "log.retention.hours" | "log.retention.minutes");
@@ -38,7 +38,7 @@ impl Store {
     }
 
     /// Logs a warning if applying a manifest can delete records.
-    pub fn warn_of_deletion<T: Editable>(&self, resource: &str, old: &T, new: &T) {
+    pub(crate) fn warn_of_deletion<T: Editable>(&self, resource: &str, old: &T, new: &T) {
         if !self.topics.is_empty()
             && let Err(reason) = new.check_edit(old, &last_settings(&self.cluster, &self.settings))
         {
@@ -47,7 +47,7 @@ impl Store {
     }
 
     /// Returns the IDs of all brokers that have ever started, in ascending order.
-    pub fn known_brokers(&self) -> Vec<i32> {
+    pub(crate) fn known_brokers(&self) -> Vec<i32> {
         self.epochs.keys().copied().collect()
     }
 }

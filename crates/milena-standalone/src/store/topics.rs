@@ -14,7 +14,7 @@ use crate::files::FileError;
 
 impl Store {
     /// Creates a topic with its partitions.
-    pub fn create(&mut self, topic: NewTopic) -> Result<Uuid, Refusal> {
+    pub(crate) fn create(&mut self, topic: NewTopic) -> Result<Uuid, Refusal> {
         let is_restored = topic.earlier.is_some();
         let (id, object_name) = self.add(topic)?;
         if let Err(error) = self.decide() {
@@ -32,7 +32,7 @@ impl Store {
 
     /// Writes the KafkaTopic of a new topic, and returns the topic id and object name. [`Store::decide`]
     /// creates the partitions.
-    pub fn add(&mut self, topic: NewTopic) -> Result<(Uuid, String), Refusal> {
+    pub(crate) fn add(&mut self, topic: NewTopic) -> Result<(Uuid, String), Refusal> {
         if let Some(replaced) = topic.earlier.as_ref().and_then(|earlier| earlier.replaces) {
             self.soft_delete(replaced)?;
         }
@@ -60,7 +60,7 @@ impl Store {
 
     /// Rejects a topic whose directories would collide with another topic's on a case-insensitive file
     /// system. Checks existing topics, and the topics in `comes`, which are about to be created.
-    pub fn check_case_collision<'a>(
+    pub(crate) fn check_case_collision<'a>(
         &'a self,
         name: &str,
         comes: impl Iterator<Item = &'a str>,
@@ -72,7 +72,7 @@ impl Store {
     }
 
     /// Creates or updates a KafkaTopic, and sets one annotation on it.
-    pub fn put_topic_spec(
+    pub(crate) fn put_topic_spec(
         &mut self,
         object_name: &str,
         spec: KafkaTopicSpec,
@@ -95,7 +95,7 @@ impl Store {
     }
 
     /// Edits a topic's KafkaTopic. [`Store::decide`] acts on the change.
-    pub fn edit(
+    pub(crate) fn edit(
         &mut self,
         topic: &str,
         change: impl FnOnce(&mut KafkaTopic) -> Result<(), Refusal>,
@@ -115,7 +115,7 @@ impl Store {
     }
 
     /// Assigns the topic with this id to a mirror.
-    pub fn assign_to_mirror(&mut self, id: Uuid, mirrored: &Mirrored) -> Result<(), Refusal> {
+    pub(crate) fn assign_to_mirror(&mut self, id: Uuid, mirrored: &Mirrored) -> Result<(), Refusal> {
         let object = self.topics.values().find(|object| object.topic_id() == Some(id));
         let missing =
             || Refusal::new(ResponseError::UnknownTopicId, format!("There is no topic of id {id}."));
@@ -126,13 +126,13 @@ impl Store {
 
     /// Permanently deletes the topic with this id, if it exists. This removes the KafkaTopic, and the next
     /// [`Store::decide`] records that the topic's partitions are deleted.
-    pub fn delete(&mut self, id: Uuid) -> Result<(), Refusal> {
+    pub(crate) fn delete(&mut self, id: Uuid) -> Result<(), Refusal> {
         let Some(name) = self.object_name_of(id) else { return Ok(()) };
         Ok(self.forget(&name)?)
     }
 
     /// Deletes the topic with this id, but keeps it restorable (safety rule 12).
-    pub fn soft_delete(&mut self, id: Uuid) -> Result<(), Refusal> {
+    pub(crate) fn soft_delete(&mut self, id: Uuid) -> Result<(), Refusal> {
         let Some(name) = self.object_name_of(id) else { return Ok(()) };
         self.remove(&name)?;
         Ok(())
@@ -140,7 +140,7 @@ impl Store {
 
     /// Makes the next [`Store::decide`] delete the topic `id` permanently instead of soft-deleting it. `uid`
     /// identifies the deleted KafkaTopic.
-    pub fn purge(&mut self, id: Uuid, uid: Uuid) {
+    pub(crate) fn purge(&mut self, id: Uuid, uid: Uuid) {
         self.purged.0.insert(id, uid);
         self.publish_purged();
     }

@@ -32,17 +32,17 @@ impl Store {
     }
 
     /// Returns the KafkaUser with this object name.
-    pub fn user(&self, object: &str) -> Option<&KafkaUser> {
+    pub(crate) fn user(&self, object: &str) -> Option<&KafkaUser> {
         self.users.get(object)
     }
 
     /// Returns a user's SCRAM credentials.
-    pub fn credentials_of(&self, user: &str) -> Option<&UserCredentials> {
+    pub(crate) fn credentials_of(&self, user: &str) -> Option<&UserCredentials> {
         self.credentials.get(user)
     }
 
     /// Writes a KafkaUser.
-    pub fn put_user(&mut self, name: &str, spec: KafkaUserSpec) -> Result<(), FileError> {
+    pub(crate) fn put_user(&mut self, name: &str, spec: KafkaUserSpec) -> Result<(), FileError> {
         let object = KafkaUser::new(name, spec);
         self.files.put_editable(USERS, name, &object)?;
         self.publish_user(object);
@@ -50,7 +50,7 @@ impl Store {
     }
 
     /// Deletes a KafkaUser if it exists.
-    pub fn remove_user(&mut self, object: &str) -> Result<(), FileError> {
+    pub(crate) fn remove_user(&mut self, object: &str) -> Result<(), FileError> {
         if self.users.contains_key(object) {
             self.files.remove(USERS, object)?;
             self.users.remove(object);
@@ -65,7 +65,7 @@ impl Store {
     }
 
     /// Edits a user's KafkaUser, creating it if needed and deleting it if it becomes empty.
-    pub fn alter_user(&mut self, user: &str, edit: &UserEdit) -> Result<(), Refusal> {
+    pub(crate) fn alter_user(&mut self, user: &str, edit: &UserEdit) -> Result<(), Refusal> {
         let is_of = |(_, object): &(&String, &KafkaUser)| object.user_name() == user;
         let objects: Vec<String> = self.users.iter().filter(is_of).map(|(name, _)| name.clone()).collect();
         let cluster = self.cluster.metadata.name.clone().unwrap_or_default();
@@ -101,7 +101,7 @@ impl Store {
     }
 
     /// Changes quotas, in the user's KafkaUser or among the shared quotas.
-    pub fn alter_quotas(&mut self, entity: QuotaEntity, changes: QuotaChanges) -> Result<(), Refusal> {
+    pub(crate) fn alter_quotas(&mut self, entity: QuotaEntity, changes: QuotaChanges) -> Result<(), Refusal> {
         let mut shared = self.quotas.clone();
         match entity.user {
             Some(QuotaSubject::Named(user)) => {
@@ -113,7 +113,7 @@ impl Store {
     }
 
     /// Replaces the quotas that belong to no single user.
-    pub fn put_quotas(&mut self, quotas: SharedQuotas) -> Result<(), FileError> {
+    pub(crate) fn put_quotas(&mut self, quotas: SharedQuotas) -> Result<(), FileError> {
         self.files.put_editable(QUOTAS, ALL, &quotas)?;
         self.quotas = quotas;
         self.publish_cluster();
@@ -121,7 +121,7 @@ impl Store {
     }
 
     /// Changes a user's SCRAM credentials.
-    pub fn alter_credentials(&mut self, user: &str, edit: &CredentialEdit) -> Result<(), FileError> {
+    pub(crate) fn alter_credentials(&mut self, user: &str, edit: &CredentialEdit) -> Result<(), FileError> {
         let mut all = self.credentials.clone();
         match edited_credentials(all.get(user), user, edit) {
             Some(credentials) => all.insert(user.to_owned(), credentials),
@@ -141,7 +141,7 @@ impl Store {
 }
 
 /// Rejects an ACL rule that could never match.
-pub fn check_rule(rule: &AclRule) -> Result<(), String> {
+pub(crate) fn check_rule(rule: &AclRule) -> Result<(), String> {
     if !is_matchable_host(&rule.host) {
         return Err(format!(
             "host '{}' is not a valid address; allowed: *, an IP address or a CIDR range",

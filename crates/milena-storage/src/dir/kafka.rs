@@ -38,7 +38,7 @@ pub fn node_id(dir: &Path) -> Result<Option<i32>, StorageError> {
 impl LogDir {
     /// Returns the path of Kafka's KRaft metadata log, if it is in this directory. It belongs to Kafka: read
     /// its files, but do not open it as a log.
-    pub fn kafka_metadata(&self) -> Option<PathBuf> {
+    pub(crate) fn kafka_metadata(&self) -> Option<PathBuf> {
         Some(self.path.join(METADATA_DIR)).filter(|log| log.is_dir())
     }
 

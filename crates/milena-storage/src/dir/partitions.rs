@@ -136,7 +136,7 @@ impl LogDir {
     ///
     /// # Errors
     /// The directory cannot be read.
-    pub fn strays(&self) -> Result<Vec<PathBuf>, StorageError> {
+    pub(crate) fn strays(&self) -> Result<Vec<PathBuf>, StorageError> {
         let all = subdirectories(&self.path, |name| name.ends_with(STRAY_SUFFIX).then_some(()))?;
         Ok(all.into_iter().map(|(_, path)| path).collect())
     }

@@ -18,7 +18,7 @@ use crate::{
 /// A flush that can run without the log's lock.
 #[derive(Debug)]
 #[must_use = "nothing is synced until the task is run"]
-pub struct FlushTask {
+pub(crate) struct FlushTask {
     shared: Arc<Shared>,
     /// Sealed segments with unflushed records.
     sealed: Vec<Arc<Segment>>,
@@ -84,7 +84,7 @@ impl FlushTask {
     /// A sync failed. The log then rejects further writes, because the kernel may have dropped data. The
     /// exception is a lack of file descriptors, or of space for an index or checkpoint, after which the flush
     /// can be repeated.
-    pub fn run(self) -> Result<i64, StorageError> {
+    pub(crate) fn run(self) -> Result<i64, StorageError> {
         let synced = self.sync();
         self.finish(synced)
     }
@@ -164,7 +164,7 @@ impl FlushTask {
 impl Log {
     /// Returns a task that syncs the log, or `None` if everything is synced. Create it under the log's lock
     /// and run it without the lock.
-    pub fn flush_task(&self) -> Option<FlushTask> {
+    pub(crate) fn flush_task(&self) -> Option<FlushTask> {
         FlushTask::of(&self.shared)
     }
 
@@ -216,7 +216,7 @@ impl Log {
     }
 
     /// Returns the number of records that are not synced yet, for `flush.messages`.
-    pub fn unflushed_records(&self) -> i64 {
+    pub(crate) fn unflushed_records(&self) -> i64 {
         self.log_end_offset().saturating_sub(self.recovery_point())
     }
 

@@ -28,7 +28,7 @@ impl ProducerState {
     /// Like [`ProducerState::to_snapshot`], but includes every recent batch that a producer may still retry,
     /// not only the last. Tiered logs need this to recognize duplicates, because a batch can be deleted from
     /// local disk before its retry arrives.
-    pub fn to_snapshot_with_recent_batches(&self) -> Vec<u8> {
+    pub(crate) fn to_snapshot_with_recent_batches(&self) -> Vec<u8> {
         self.write_snapshot(VERSION_WITH_RECENT_BATCHES, usize::MAX)
     }
 

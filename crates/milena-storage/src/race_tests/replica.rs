@@ -7,8 +7,8 @@ use parking_lot::Mutex;
 use uuid::Uuid;
 
 use crate::{
-    Chunk, CleanerLimits, FlushTask, Garbage, Log, LogConfig, LogDir, LogReader, Origin, Owner, RepairSource,
-    StorageError, TopicPartition,
+    Chunk, CleanerLimits, Garbage, Log, LogConfig, LogDir, LogReader, Origin, Owner, RepairSource,
+    StorageError, TopicPartition, log::FlushTask,
 };
 
 /// Offsets per segment: an aborted record, its marker, a record with a shared key, and one with a unique key.

@@ -165,7 +165,7 @@ impl LogReader {
     ///
     /// # Errors
     /// The batch cannot be encoded.
-    pub fn empty_chunk(&self, end: i64) -> Result<Chunk, StorageError> {
+    pub(crate) fn empty_chunk(&self, end: i64) -> Result<Chunk, StorageError> {
         let offset = end.saturating_sub(1);
         let mut builder = BatchBuilder::new(offset).leader_epoch(self.epoch_at(offset).unwrap_or(-1));
         builder.append(0, None, None, &[])?;

@@ -15,7 +15,7 @@ const NODE_BYTES: usize = 64;
 const MAPPING_BYTES: usize = 640;
 
 /// Visits every node of every document, following aliases, until the budget is used up.
-pub fn check(text: &str, budget: &mut Budget) -> Result<(), serde_yaml::Error> {
+pub(crate) fn check(text: &str, budget: &mut Budget) -> Result<(), serde_yaml::Error> {
     for document in serde_yaml::Deserializer::from_str(text) {
         Meter { budget, tree: 0 }.deserialize(document)?;
     }

@@ -12,14 +12,14 @@ use crate::{
 
 /// Fake cluster metadata.
 #[derive(Clone, Debug, Default)]
-pub struct Fake {
+pub(crate) struct Fake {
     pub topics: BTreeMap<String, (Vec<Partition>, Config)>,
     pub brokers: Vec<i32>,
     pub configs: BTreeMap<Option<i32>, Config>,
 }
 
 /// Returns a partition led by broker 1.
-pub fn partition(version: i32) -> Partition {
+pub(crate) fn partition(version: i32) -> Partition {
     let state = PartitionState { leader: Some(1), leader_epoch: 3, version, isr: vec![1] };
     Partition { replicas: vec![1, 2], state: Some(state) }
 }
@@ -69,7 +69,7 @@ impl Cluster for Fake {
 }
 
 /// A server with a manual clock and a record of its output.
-pub struct Harness {
+pub(crate) struct Harness {
     pub server: Server<Fake>,
     pub now: Duration,
     sent: Vec<Output>,
@@ -77,7 +77,7 @@ pub struct Harness {
 
 /// Something that a client receives.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Received {
+pub(crate) enum Received {
     /// A response: xid, error code and body.
     Response(i32, i32, Vec<u8>),
     /// A watch event: type and path.
@@ -87,20 +87,20 @@ pub enum Received {
 }
 
 impl Harness {
-    pub fn new(cluster: Fake) -> Harness {
+    pub(crate) fn new(cluster: Fake) -> Harness {
         let limits = Limits { nodes: 1000, bytes: 1 << 20 };
         let now = Now { unix_ms: 1_800_000_000_000, uptime: Duration::ZERO };
         Harness { server: Server::new(cluster, limits, 5, now), now: Duration::ZERO, sent: Vec::new() }
     }
 
-    pub fn time(&self) -> Now {
+    pub(crate) fn time(&self) -> Now {
         let ms = i64::try_from(self.now.as_millis()).unwrap();
         Now { unix_ms: 1_800_000_000_000 + ms, uptime: self.now }
     }
 
     /// Connects with a 10-second timeout. Returns the session ID and password, which are zero if no session
     /// is granted.
-    pub fn connect(&mut self, id: ConnectionId, session: (i64, [u8; 16])) -> (i64, [u8; 16]) {
+    pub(crate) fn connect(&mut self, id: ConnectionId, session: (i64, [u8; 16])) -> (i64, [u8; 16]) {
         let mut frame = Frame::new();
         frame.int(0).long(0).int(10_000).long(session.0).buffer(Some(&session.1)).bool(false);
         let address = ([127, 0, 0, 1], 40_000).into();
@@ -116,7 +116,7 @@ impl Harness {
     }
 
     /// Sends a request, and calls `fulfil` if it requests a cluster change.
-    pub fn call_and(
+    pub(crate) fn call_and(
         &mut self,
         id: ConnectionId,
         kind: i32,
@@ -140,7 +140,7 @@ impl Harness {
         if error == 0 { Ok(reader.rest().to_vec()) } else { Err(error) }
     }
 
-    pub fn call(
+    pub(crate) fn call(
         &mut self,
         id: ConnectionId,
         kind: i32,
@@ -150,12 +150,12 @@ impl Harness {
     }
 
     /// Creates a node and returns its path.
-    pub fn create(&mut self, id: ConnectionId, path: &str, flags: i32) -> Result<String, i32> {
+    pub(crate) fn create(&mut self, id: ConnectionId, path: &str, flags: i32) -> Result<String, i32> {
         let made = self.call(id, 1, |frame| create(frame, path, b"data", flags))?;
         Ok(Reader::new(&made).text().unwrap().to_owned())
     }
 
-    pub fn data(&mut self, id: ConnectionId, path: &str, watch: bool) -> Result<String, i32> {
+    pub(crate) fn data(&mut self, id: ConnectionId, path: &str, watch: bool) -> Result<String, i32> {
         let response = self.call(id, 4, |frame| {
             frame.text(path).bool(watch);
         })?;
@@ -163,7 +163,7 @@ impl Harness {
         Ok(String::from_utf8(data.to_vec()).unwrap())
     }
 
-    pub fn children(&mut self, id: ConnectionId, path: &str, watch: bool) -> Result<Vec<String>, i32> {
+    pub(crate) fn children(&mut self, id: ConnectionId, path: &str, watch: bool) -> Result<Vec<String>, i32> {
         let response = self.call(id, 8, |frame| {
             frame.text(path).bool(watch);
         })?;
@@ -171,7 +171,7 @@ impl Harness {
     }
 
     /// Returns what a connection has received since the last call.
-    pub fn heard(&mut self, id: ConnectionId) -> Vec<Received> {
+    pub(crate) fn heard(&mut self, id: ConnectionId) -> Vec<Received> {
         self.sent.extend(self.server.take_output());
         let is_own =
             |output: &mut Output| matches!(output, Output::Send(to, _) | Output::Close(to) if *to == id);
@@ -203,6 +203,6 @@ impl Harness {
 }
 
 /// Writes the body of a create request.
-pub fn create(frame: &mut Frame, path: &str, data: &[u8], flags: i32) {
+pub(crate) fn create(frame: &mut Frame, path: &str, data: &[u8], flags: i32) {
     frame.text(path).buffer(Some(data)).list(&acl::open(), |frame, acl| acl.write(frame)).int(flags);
 }

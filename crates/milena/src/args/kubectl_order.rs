@@ -13,7 +13,7 @@ const KUBECTL_VERBS: &[&str] =
 const LISTING_VERBS: &[&str] = &["get", "list", "ls"];
 
 /// Rewrites arguments from kubectl's `VERB RESOURCE` order to `RESOURCE VERB`.
-pub fn normalize_order(mut words: Vec<OsString>) -> Vec<OsString> {
+pub(crate) fn normalize_order(mut words: Vec<OsString>) -> Vec<OsString> {
     let command = Args::command();
     // Only commands that name a resource type, such as `topics`, can be combined with a verb. For other
     // commands, such as `consume`, the next word is a topic or file name, even if it looks like a verb.

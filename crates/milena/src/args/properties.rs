@@ -12,7 +12,7 @@ const ID: &str = "properties";
 ///
 /// For a global option, clap keeps only the values of the innermost subcommand that has any. This function
 /// therefore gives each subcommand its own option.
-pub fn collect_properties(words: &[OsString]) -> Result<Vec<(String, String)>, clap::Error> {
+pub(crate) fn collect_properties(words: &[OsString]) -> Result<Vec<(String, String)>, clap::Error> {
     let mut option = Arg::new(ID);
     let command = Args::command().mut_arg(ID, |global| {
         option = global.global(false);

@@ -13,7 +13,7 @@ const EXTERNAL: [&str; 4] = ["config", "error", "message", "offsets"];
 const SECRET_WORDS: [&str; 6] = ["password", "secret.", ".secret", "jaas", "keystore.key", "user.info"];
 
 /// Redacts Kubernetes objects or a broker's config in place.
-pub fn redact(value: &mut Value) {
+pub(crate) fn redact(value: &mut Value) {
     redact_fields(value, &[]);
 }
 

@@ -10,7 +10,7 @@ use crate::{
     output::{Cell, Out, Style, Table, count},
 };
 
-pub const EXAMPLES: &str = "\
+pub(crate) const EXAMPLES: &str = "\
 Examples:
   milena acls                                        list all ACLs
   milena acls --principal User:alice
@@ -25,7 +25,7 @@ prefix pattern.";
 
 #[derive(Debug, clap::Args)]
 #[command(subcommand_negates_reqs = true, subcommand_precedence_over_arg = true)]
-pub struct Args {
+pub(crate) struct Args {
     /// List only the ACLs of this principal, such as User:alice
     #[arg(long, value_name = "PRINCIPAL", value_parser = principal)]
     principal: Option<String>,
@@ -133,7 +133,7 @@ impl AclArgs {
     }
 }
 
-pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> CommandResult {
+pub(crate) async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> CommandResult {
     match args.action {
         None => {
             let (kind, name) = args.resource.map(|target| (target.kind, target.name)).unzip();

@@ -16,7 +16,7 @@ use crate::{
     profiles,
 };
 
-pub const EXAMPLES: &str = "\
+pub(crate) const EXAMPLES: &str = "\
 Examples:
   milena backup list s3://records/production
   milena backup list s3://records/production --endpoint http://localhost:9000
@@ -28,7 +28,7 @@ on). In a broker pod, the cluster's URL and credentials are already set:
   kubectl exec demo-0 -- milena backup list";
 
 #[derive(Debug, clap::Args)]
-pub struct Args {
+pub(crate) struct Args {
     #[command(subcommand)]
     action: Option<Action>,
     #[command(flatten)]
@@ -82,7 +82,7 @@ impl BucketArgs {
     }
 }
 
-pub async fn run(args: Args, mut flags: Connect, out: &mut Out) -> CommandResult {
+pub(crate) async fn run(args: Args, mut flags: Connect, out: &mut Out) -> CommandResult {
     match args.action.unwrap_or(Action::List(args.place)) {
         Action::List(place) => list(&place.open()?.read_only(), out).await,
         Action::Secrets => {

@@ -9,7 +9,7 @@ use crate::{
     output::{Cell, Out, Style, Table},
 };
 
-pub async fn run(cluster: &Cluster, out: &mut Out) -> CommandResult {
+pub(crate) async fn run(cluster: &Cluster, out: &mut Out) -> CommandResult {
     let brokers = cluster.brokers().await?;
     let (mut leads, mut holds) = (HashMap::new(), HashMap::new());
     let topics = cluster.topics().await?;

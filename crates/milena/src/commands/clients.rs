@@ -17,7 +17,7 @@ struct GroupMember {
     member: Member,
 }
 
-pub async fn run(cluster: &Cluster, out: &mut Out) -> CommandResult {
+pub(crate) async fn run(cluster: &Cluster, out: &mut Out) -> CommandResult {
     let Some(clients) = cluster.connected_clients().await? else {
         eprintln!("This cluster does not report its connections. Showing only the members of groups.");
         return list_members(cluster, out).await;

@@ -12,7 +12,7 @@ use crate::{
     output::{Cell, Out, Style, Table, markup},
 };
 
-pub const EXAMPLES: &str = "\
+pub(crate) const EXAMPLES: &str = "\
 Examples:
   milena configs topic/orders                        list a topic's configs and their defaults
   milena configs topic/orders retention.ms           show one config with its documentation
@@ -24,7 +24,7 @@ A resource is topic/NAME, broker/ID, brokers (the cluster-wide defaults) or grou
 
 #[derive(Debug, clap::Args)]
 #[command(subcommand_negates_reqs = true, subcommand_precedence_over_arg = true)]
-pub struct Args {
+pub(crate) struct Args {
     /// Resource: topic/NAME, broker/ID, brokers or group/NAME
     #[arg(value_name = "RESOURCE", value_parser = resource, required = true)]
     of: Option<ConfigResource>,
@@ -76,7 +76,7 @@ fn resource(text: &str) -> Result<ConfigResource, String> {
     }
 }
 
-pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> CommandResult {
+pub(crate) async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> CommandResult {
     let (of, confirmation, changes): (_, _, BTreeMap<String, Option<String>>) = match args.action {
         Some(Action::Set { of, values, confirmation }) => {
             let values = values.into_iter().map(ConfigArg::accept);
@@ -143,7 +143,7 @@ fn value(setting: &Setting) -> &str {
 }
 
 /// Appends a readable form to a duration or size: `604800000 (7d)`.
-pub fn with_readable_unit(setting: &Setting, value: &str) -> String {
+pub(crate) fn with_readable_unit(setting: &Setting, value: &str) -> String {
     meaning(&setting.name, value).map_or_else(|| value.to_owned(), |meaning| format!("{value} ({meaning})"))
 }
 

@@ -29,7 +29,7 @@ use crate::{
 use group::GroupOptions;
 use source::RecordSource;
 
-pub const EXAMPLES: &str = "\
+pub(crate) const EXAMPLES: &str = "\
 Examples:
   milena consume orders                              all existing records
   milena consume orders --tail 10 -f                 the last 10 records, then new ones
@@ -55,7 +55,7 @@ and templates apply. Schemas come from the cluster's registry, or from the regis
 const MAX_DECODING_WARNINGS: usize = 5;
 
 #[derive(Debug, clap::Args)]
-pub struct Args {
+pub(crate) struct Args {
     /// Topics to read; * is a wildcard
     #[arg(required = true, value_name = "TOPIC")]
     topics: Vec<String>,
@@ -134,7 +134,7 @@ fn end_position(text: &str) -> Result<EndPosition, String> {
 }
 
 /// Explains a failed connection if the namespace is a number, because `-n` limits the records in other tools.
-pub fn explain_numeric_namespace(error: CommandError, connect: &Connect) -> CommandError {
+pub(crate) fn explain_numeric_namespace(error: CommandError, connect: &Connect) -> CommandError {
     let Some(number) = connect.namespace.as_ref().filter(|it| it.parse::<u64>().is_ok()) else {
         return error;
     };
@@ -179,7 +179,7 @@ struct RecordWithTopic<'a> {
     record: &'a DecodedRecord<'a>,
 }
 
-pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> CommandResult {
+pub(crate) async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> CommandResult {
     let topics = topics(&args.topics, cluster).await?;
     let start = args.from.filter(|_| !args.from_beginning).unwrap_or(Start::Earliest);
     let mut end = args.to.unwrap_or(EndPosition { time: None, offset: args.to_offset });

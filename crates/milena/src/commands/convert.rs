@@ -16,7 +16,7 @@ use crate::{
     output::{Out, count, escape},
 };
 
-pub const EXAMPLES: &str = "\
+pub(crate) const EXAMPLES: &str = "\
 Examples:
   kubectl get kafka,kafkanodepools,kafkatopics.kafka.strimzi.io,kafkausers.kafka.strimzi.io,secrets -o yaml \\
     | milena convert > milena.yaml
@@ -35,7 +35,7 @@ const MAX_FILE_BYTES: u64 = 256 << 20;
 const FILE_EXTENSIONS: &[&str] = &["yaml", "yml", "json", "properties"];
 
 #[derive(Debug, clap::Args)]
-pub struct Args {
+pub(crate) struct Args {
     /// Strimzi YAML, server.properties or mm2.properties: files, directories or - [default: standard input]
     #[arg(value_name = "FILE")]
     files: Vec<PathBuf>,
@@ -47,7 +47,7 @@ pub struct Args {
     user: Option<String>,
 }
 
-pub fn run(args: &Args, connect: &Connect, out: &mut Out) -> CommandResult {
+pub(crate) fn run(args: &Args, connect: &Connect, out: &mut Out) -> CommandResult {
     let mut client =
         connect.command_config.iter().map(|file| read_file(file)).collect::<Result<Vec<_>, _>>()?;
     let line = |(name, value): &(String, String)| {

@@ -19,7 +19,7 @@ use crate::{
     output::{Cell, Out, Style, Table, count, escape},
 };
 
-pub const EXAMPLES: &str = "\
+pub(crate) const EXAMPLES: &str = "\
 Examples:
   milena groups                                      list all groups with their lag
   milena groups describe billing                     show offsets, lag and the next records
@@ -35,7 +35,7 @@ Examples:
 
 #[derive(Debug, clap::Args)]
 #[command(subcommand_negates_reqs = true, subcommand_precedence_over_arg = true)]
-pub struct Args {
+pub(crate) struct Args {
     /// Groups to list; * is a wildcard [default: all]
     #[arg(value_name = "GROUP")]
     groups: Vec<String>,
@@ -67,14 +67,14 @@ enum Action {
 /// A group and its lag.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-pub struct ListedGroup {
+pub(crate) struct ListedGroup {
     #[serde(flatten)]
     pub group: Group,
     #[serde(flatten)]
     pub standing: LagSummary,
 }
 
-pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> CommandResult {
+pub(crate) async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> CommandResult {
     match args.action {
         None => list(&args.groups, args.still_after, cluster, out).await,
         Some(Action::Describe(args)) => describe::run(args, cluster, out).await,
@@ -118,7 +118,7 @@ async fn list(
 
 /// Adds the lag to each group. If that fails, for example because the user may list groups but not read their
 /// offsets, warns and returns the groups without lag.
-pub async fn with_lag_summary(
+pub(crate) async fn with_lag_summary(
     groups: Vec<Group>,
     still_after: StallThreshold,
     cluster: &Cluster,
@@ -139,7 +139,7 @@ pub async fn with_lag_summary(
 }
 
 /// Builds the table of groups. The BEHIND and NOTE columns appear only if a group needs attention.
-pub fn groups_table(groups: &[ListedGroup], wide: bool) -> Table {
+pub(crate) fn groups_table(groups: &[ListedGroup], wide: bool) -> Table {
     let note = |summary: &LagSummary| {
         let still =
             summary.reason.as_ref().filter(|_| summary.stands_still).map(|why| format!("stalled in {why}"));

@@ -26,7 +26,7 @@ use crate::{
 const MAX_ELECTION_LINES: usize = 20;
 
 #[derive(Debug, clap::Args)]
-pub struct Args {
+pub(crate) struct Args {
     #[command(flatten)]
     still_after: StallThreshold,
 }
@@ -55,7 +55,7 @@ struct HealthReport {
     elections: Vec<ElectionNotice>,
 }
 
-pub async fn run(args: Args, connect: &Connect, cluster: &Cluster, out: &mut Out) -> CommandResult {
+pub(crate) async fn run(args: Args, connect: &Connect, cluster: &Cluster, out: &mut Out) -> CommandResult {
     let diagnosis = cluster.diagnose().await?;
     let headlines = diagnosis.headlines();
     let Diagnosis { health, conditions, unresponsive, .. } = diagnosis;

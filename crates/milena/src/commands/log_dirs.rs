@@ -11,7 +11,7 @@ use crate::{
 };
 
 #[derive(Debug, clap::Args)]
-pub struct Args {
+pub(crate) struct Args {
     /// Show the size of each topic, largest first
     #[arg(long)]
     by_topic: bool,
@@ -26,7 +26,7 @@ struct Topic {
     replicas: usize,
 }
 
-pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> CommandResult {
+pub(crate) async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> CommandResult {
     let dirs = cluster.log_dirs().await?;
     if args.by_topic {
         return by_topic(&dirs, out);

@@ -12,7 +12,7 @@ use crate::{
     output::{Cell, Out, Table},
 };
 
-pub const EXAMPLES: &str = "\
+pub(crate) const EXAMPLES: &str = "\
 Examples:
   milena log-levels                                  list the levels on every broker
   milena log-levels --broker 1 milena_broker.api=debug
@@ -26,7 +26,7 @@ A broker keeps a level until it restarts. The operator keeps a level until you u
 const LOG_LEVELS: [&str; 7] = ["OFF", "FATAL", "ERROR", "WARN", "INFO", "DEBUG", "TRACE"];
 
 #[derive(Debug, clap::Args)]
-pub struct Args {
+pub(crate) struct Args {
     /// New level for a module: error, warn, info, debug or trace
     #[arg(value_name = "MODULE=LEVEL", value_parser = module_level)]
     levels: Vec<(String, String)>,
@@ -62,7 +62,7 @@ fn module_level(text: &str) -> Result<(String, String), String> {
     Ok((module, (*level.ok_or("the level must be error, warn, info, debug or trace")?).to_owned()))
 }
 
-pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> CommandResult {
+pub(crate) async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> CommandResult {
     let changes = args.changes();
     let brokers = match args.broker.is_empty() {
         true => cluster.brokers().await?.iter().map(|broker| broker.id).collect(),
@@ -79,7 +79,7 @@ pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> CommandResult 
 }
 
 /// Changes the operator's log levels, and prints those that override its startup levels.
-pub async fn run_for_operator(args: &Args, connect: &Connect, out: &mut Out) -> CommandResult {
+pub(crate) async fn run_for_operator(args: &Args, connect: &Connect, out: &mut Out) -> CommandResult {
     let levels =
         operator::change_levels(&api_server(connect)?, connect.namespace.as_deref(), args.changes()).await?;
     let levels: Vec<(String, String)> = levels.into_iter().collect();

@@ -1,7 +1,7 @@
 //! `milena mirror`
 
 mod describe;
-pub mod problems;
+pub(crate) mod problems;
 mod switch;
 
 use milena_admin::{Cluster, Mirror, MirrorSwitch, units::duration};
@@ -14,7 +14,7 @@ use crate::{
     output::{Cell, Out, Style, Table, escape},
 };
 
-pub const EXAMPLES: &str = "\
+pub(crate) const EXAMPLES: &str = "\
 Examples:
   milena mirror                             list mirrors and their lag
   milena mirror describe old-kafka -w       show the lag per topic every 2 seconds
@@ -26,7 +26,7 @@ Connect to the Milena cluster that has the KafkaMirror, not to the source. If th
 mirror, you can omit its name.";
 
 #[derive(Debug, clap::Args)]
-pub struct Args {
+pub(crate) struct Args {
     #[command(subcommand)]
     action: Option<Action>,
     /// Mirror to list [default: all]
@@ -60,7 +60,7 @@ enum Action {
     Failback(switch::Args),
 }
 
-pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> CommandResult {
+pub(crate) async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> CommandResult {
     match args.action {
         None => list(args.name.as_deref(), cluster, out).await,
         Some(Action::Describe { name, watch }) => describe::run(name.as_deref(), watch, cluster, out).await,

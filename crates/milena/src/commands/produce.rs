@@ -25,7 +25,7 @@ use crate::{
 use encoding::{Encoding, SchemaArgs};
 use retention::RetentionCheck;
 
-pub const EXAMPLES: &str = "\
+pub(crate) const EXAMPLES: &str = "\
 Examples:
   echo hello | milena produce orders                 each line is the value of a record
   milena produce orders --key customer-7 --header source=shell <<< hello
@@ -43,7 +43,7 @@ encoded with the subject's latest schema (Avro, JSON Schema or Protobuf). To use
 pass -X schema.registry.url=….";
 
 #[derive(Debug, clap::Args)]
-pub struct Args {
+pub(crate) struct Args {
     /// Topic to write to
     topic: String,
     /// Files to read [default: standard input]
@@ -86,7 +86,7 @@ fn codec(name: &str) -> Result<Compression, String> {
 }
 
 /// Runs the command. `names_registry` is true if the command line sets `schema.registry.url`.
-pub async fn run(args: Args, cluster: &Cluster, names_registry: bool, out: &mut Out) -> CommandResult {
+pub(crate) async fn run(args: Args, cluster: &Cluster, names_registry: bool, out: &mut Out) -> CommandResult {
     let options = Options { leader_only: args.leader_only, codec: args.compression.into() };
     let mut writer = Writer::new(cluster, &args.topic, options).await.map_err(|error| match error {
         Error::Missing(_) => CommandError::new_with_advice(

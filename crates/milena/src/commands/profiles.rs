@@ -13,7 +13,7 @@ use crate::{
     profiles::{Profile, Profiles, unknown_profile},
 };
 
-pub const EXAMPLES: &str = "\
+pub(crate) const EXAMPLES: &str = "\
 Examples:
   milena profiles set prod --context prod --cluster demo -n shop
   milena profiles set old -b kafka:9093 --command-config client.properties
@@ -21,7 +21,7 @@ Examples:
   milena profiles use prod";
 
 #[derive(Debug, clap::Args)]
-pub struct Args {
+pub(crate) struct Args {
     #[command(subcommand)]
     action: Option<Action>,
 }
@@ -61,7 +61,7 @@ struct ProfileRow {
     cluster: Option<String>,
 }
 
-pub fn run(args: Args, flags: Connect, out: &mut Out) -> CommandResult {
+pub(crate) fn run(args: Args, flags: Connect, out: &mut Out) -> CommandResult {
     let mut file = Profiles::load()?;
     let message = match args.action {
         None => return list(file, out),

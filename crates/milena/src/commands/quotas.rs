@@ -11,7 +11,7 @@ use crate::{
     output::{Cell, Out, Table, bytes},
 };
 
-pub const EXAMPLES: &str = "\
+pub(crate) const EXAMPLES: &str = "\
 Examples:
   milena quotas                                      list all quotas
   milena quotas set user/alice producer_byte_rate=10MiB
@@ -23,7 +23,7 @@ The quotas are producer_byte_rate, consumer_byte_rate, request_percentage and
 controller_mutation_rate. The entity ip/ADDRESS has only connection_creation_rate.";
 
 #[derive(Debug, clap::Args)]
-pub struct Args {
+pub(crate) struct Args {
     #[command(subcommand)]
     action: Option<Action>,
 }
@@ -56,7 +56,7 @@ fn limit(text: &str) -> Result<(String, f64), String> {
     Ok((name, number))
 }
 
-pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> CommandResult {
+pub(crate) async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> CommandResult {
     let (of, changes): (_, BTreeMap<String, Option<f64>>) = match args.action {
         None => return list(cluster, out).await,
         Some(Action::Set { of, limits }) => {

@@ -17,7 +17,7 @@ use crate::{
     output::{Out, Table, count},
 };
 
-pub const EXAMPLES: &str = "\
+pub(crate) const EXAMPLES: &str = "\
 Examples:
   milena reassignments start orders --brokers 3,4,5       spread a topic over these brokers
   milena reassignments start orders -p 0 --replicas 2,1   set the replicas of one partition
@@ -26,7 +26,7 @@ Examples:
   milena reassignments cancel orders";
 
 #[derive(Debug, clap::Args)]
-pub struct Args {
+pub(crate) struct Args {
     /// Report the progress until all reassignments have ended
     #[arg(short, long)]
     watch: bool,
@@ -81,7 +81,7 @@ struct StartArgs {
     confirmation: ConfirmArgs,
 }
 
-pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> CommandResult {
+pub(crate) async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> CommandResult {
     match args.action {
         None if args.watch => progress::wait(cluster, progress::in_progress(cluster).await?, out).await,
         None => progress::list(cluster, out).await,

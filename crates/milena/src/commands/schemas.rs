@@ -22,9 +22,9 @@ use crate::{
     output::{Cell, Out, Table, escape},
 };
 use files::SchemaOptions;
-pub use files::subject_and_version;
+pub(crate) use files::subject_and_version;
 
-pub const EXAMPLES: &str = "\
+pub(crate) const EXAMPLES: &str = "\
 Examples:
   milena schemas                                     list subjects with their latest version
   milena schemas register orders-value order.avsc    register a version if it is compatible
@@ -40,7 +40,7 @@ A topic's values use the subject TOPIC-value, and its keys use TOPIC-key.";
 
 #[derive(Debug, clap::Args)]
 #[command(subcommand_negates_reqs = true, subcommand_precedence_over_arg = true)]
-pub struct Args {
+pub(crate) struct Args {
     /// Subjects to list; * is a wildcard [default: all]
     #[arg(value_name = "SUBJECT")]
     subjects: Vec<String>,
@@ -124,7 +124,7 @@ struct PolicyArgs {
 const MODES: [&str; 4] = ["READWRITE", "READONLY", "READONLY_OVERRIDE", "IMPORT"];
 
 /// Parses a version number, or `latest`, which the registry represents as -1.
-pub fn version(text: &str) -> Result<i32, String> {
+pub(crate) fn version(text: &str) -> Result<i32, String> {
     match text.trim_start_matches(['v', 'V']).parse() {
         Ok(number @ 1..) => Ok(number),
         _ if text.eq_ignore_ascii_case("latest") => Ok(-1),
@@ -132,7 +132,7 @@ pub fn version(text: &str) -> Result<i32, String> {
     }
 }
 
-pub async fn run(args: Args, place: &Connect, out: &mut Out) -> CommandResult {
+pub(crate) async fn run(args: Args, place: &Connect, out: &mut Out) -> CommandResult {
     let is_described = matches!(args.action, Some(Action::Describe { .. }));
     let (registry, cluster) = connect_registry(place, is_described).await?;
     match args.action {

@@ -17,7 +17,7 @@ use crate::{
 };
 
 #[derive(Debug, clap::Args)]
-pub struct Args {
+pub(crate) struct Args {
     /// The archive to create [default: milena-support-TIME.tar.gz]
     #[arg(short, long)]
     file: Option<PathBuf>,
@@ -35,7 +35,7 @@ pub struct Args {
     log: Vec<PathBuf>,
 }
 
-pub async fn run(args: Args, flags: &Connect, out: &mut Out) -> CommandResult {
+pub(crate) async fn run(args: Args, flags: &Connect, out: &mut Out) -> CommandResult {
     let properties = read_properties(flags)?;
     let now = Timestamp::now();
     let path =

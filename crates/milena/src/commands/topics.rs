@@ -17,7 +17,7 @@ use crate::{
     output::{Cell, Out, Progress, Style, Table, bytes, count, escape},
 };
 
-pub const EXAMPLES: &str = "\
+pub(crate) const EXAMPLES: &str = "\
 Examples:
   milena topics                                      list all topics
   milena topics 'orders*' -o wide                    list matching topics with records and size
@@ -36,7 +36,7 @@ const TOPICS_PER_REQUEST: usize = 200;
 
 #[derive(Debug, clap::Args)]
 #[command(subcommand_negates_reqs = true, subcommand_precedence_over_arg = true)]
-pub struct Args {
+pub(crate) struct Args {
     /// Topics to list; * is a wildcard [default: all]
     #[arg(value_name = "TOPIC")]
     topics: Vec<String>,
@@ -151,7 +151,7 @@ enum Action {
     },
 }
 
-pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> CommandResult {
+pub(crate) async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> CommandResult {
     match args.action {
         None => list(&args.topics, args.internal, cluster, out).await,
         Some(Action::Describe { topics }) => describe::run(&topics, cluster, out).await,

@@ -16,7 +16,7 @@ use crate::{
     output::{Cell, Out, Table, bytes},
 };
 
-pub const EXAMPLES: &str = "\
+pub(crate) const EXAMPLES: &str = "\
 Examples:
   milena traffic                          totals since broker start, most cross-zone bytes first
   milena traffic --for 30s                measure the current traffic
@@ -25,7 +25,7 @@ Examples:
   milena traffic --topic 'orders*' -o wide";
 
 #[derive(Debug, clap::Args)]
-pub struct Args {
+pub(crate) struct Args {
     /// Group the rows by application or by topic
     #[arg(long, value_enum, value_name = "DIMENSION")]
     by: Option<By>,
@@ -58,7 +58,7 @@ fn parse_sample_duration(text: &str) -> Result<Duration, &'static str> {
     milliseconds.map(Duration::from_millis).ok_or("expected a duration such as 30s or 10m")
 }
 
-pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> CommandResult {
+pub(crate) async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> CommandResult {
     let mut counts = fetch_counts(cluster).await?;
     let (mut report, began) = (cluster.cost_report().await?, Instant::now());
     if let Some(time) = args.time {

@@ -17,7 +17,7 @@ use crate::{
     output::{Out, Table},
 };
 
-pub const EXAMPLES: &str = "\
+pub(crate) const EXAMPLES: &str = "\
 Examples:
   milena users
   milena users set alice                             read the password from a prompt or stdin
@@ -27,7 +27,7 @@ These users authenticate with SCRAM-SHA-256 or SCRAM-SHA-512. Manage their permi
 `milena acls`.";
 
 #[derive(Debug, clap::Args)]
-pub struct Args {
+pub(crate) struct Args {
     #[command(subcommand)]
     action: Option<Action>,
 }
@@ -48,7 +48,7 @@ enum Action {
     },
 }
 
-pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> CommandResult {
+pub(crate) async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> CommandResult {
     match args.action {
         None => list(cluster, out).await,
         Some(Action::Set { name }) => {

@@ -5,7 +5,7 @@ use regex::Regex;
 
 /// The conditions that a record must meet.
 #[derive(Clone, Debug, Default)]
-pub struct Filter {
+pub(crate) struct Filter {
     /// Pattern that the key must match.
     pub key: Option<Regex>,
     /// Pattern that the value must match.
@@ -16,7 +16,7 @@ pub struct Filter {
 
 /// A required header, with an optional pattern for its value.
 #[derive(Clone, Debug)]
-pub struct HeaderFilter {
+pub(crate) struct HeaderFilter {
     name: String,
     value: Option<Regex>,
 }
@@ -25,7 +25,7 @@ pub struct HeaderFilter {
 ///
 /// # Errors
 /// Returns the syntax error.
-pub fn pattern(text: &str) -> Result<Regex, String> {
+pub(crate) fn pattern(text: &str) -> Result<Regex, String> {
     Regex::new(text).map_err(|error| error.to_string())
 }
 
@@ -33,19 +33,19 @@ pub fn pattern(text: &str) -> Result<Regex, String> {
 ///
 /// # Errors
 /// Returns the pattern's syntax error.
-pub fn header(text: &str) -> Result<HeaderFilter, String> {
+pub(crate) fn header(text: &str) -> Result<HeaderFilter, String> {
     let (name, value) = text.split_once('=').map_or((text, None), |(name, value)| (name, Some(value)));
     Ok(HeaderFilter { name: name.to_owned(), value: value.map(pattern).transpose()? })
 }
 
 impl Filter {
     /// Returns true if the filter accepts every record.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.key.is_none() && self.value.is_none() && self.headers.is_empty()
     }
 
     /// Returns true if `record` meets all conditions. A null key or value matches no pattern.
-    pub fn passes(&self, record: &Record) -> bool {
+    pub(crate) fn passes(&self, record: &Record) -> bool {
         contains(self.key.as_ref(), record.key.as_deref())
             && contains(self.value.as_ref(), record.value.as_deref())
             && self.headers.iter().all(|wanted| {

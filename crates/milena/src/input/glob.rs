@@ -1,9 +1,9 @@
 //! Name patterns with the `*` wildcard.
 
-pub use milena_archive::catalog::matches;
+pub(crate) use milena_archive::catalog::matches;
 
 /// Returns the names that match `patterns`. A pattern without `*` is returned even if it is not in `names`.
-pub fn select(patterns: &[String], names: &[String]) -> Vec<String> {
+pub(crate) fn select(patterns: &[String], names: &[String]) -> Vec<String> {
     let mut selected: Vec<String> = Vec::new();
     for pattern in patterns {
         match pattern.contains('*') {

@@ -51,7 +51,7 @@ struct HeaderLine<'a> {
 
 /// An input record, before schema encoding.
 #[derive(Debug)]
-pub struct Line {
+pub(crate) struct Line {
     pub record: NewRecord,
     pub key: InputForm,
     pub value: InputForm,
@@ -61,7 +61,7 @@ pub struct Line {
 
 /// The form in which the input provides a key or value.
 #[derive(Debug, PartialEq)]
-pub enum InputForm {
+pub(crate) enum InputForm {
     /// Text or JSON, with the schema id if the line has one.
     Text(Option<i32>),
     /// Raw bytes from `keyBase64` or `valueBase64`, which are written unchanged.
@@ -104,7 +104,7 @@ impl InputForm {
 ///
 /// # Errors
 /// Returns the reason why the line is not a valid record.
-pub fn parse(line: &str) -> Result<Line, String> {
+pub(crate) fn parse(line: &str) -> Result<Line, String> {
     // Require an object, because serde would also accept a JSON array with the values of the struct's fields.
     if !line.trim_start().starts_with('{') {
         return Err("expected a JSON object such as {\"key\": \"a\", \"value\": \"b\"}".to_owned());

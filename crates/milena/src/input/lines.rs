@@ -17,7 +17,7 @@ const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 const LINES_READ_AHEAD: usize = 1024;
 
 /// Starts a thread that reads the lines of `files`. An empty list or `-` means standard input.
-pub fn read(files: Vec<PathBuf>) -> mpsc::Receiver<io::Result<Vec<u8>>> {
+pub(crate) fn read(files: Vec<PathBuf>) -> mpsc::Receiver<io::Result<Vec<u8>>> {
     let (lines, receiver) = mpsc::channel(LINES_READ_AHEAD);
     let files = if files.is_empty() { vec![PathBuf::from("-")] } else { files };
     thread::spawn(move || {

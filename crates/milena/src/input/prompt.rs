@@ -11,7 +11,7 @@ use milena_admin::{Cluster, ConfigResource};
 use crate::{CommandError, CommandResult, output::escape};
 
 /// Asks the user to confirm an irreversible action, unless `--yes` was given.
-pub fn confirm(yes: bool, question: &str) -> CommandResult {
+pub(crate) fn confirm(yes: bool, question: &str) -> CommandResult {
     if yes {
         return Ok(());
     }
@@ -35,7 +35,7 @@ pub fn confirm(yes: bool, question: &str) -> CommandResult {
 
 /// Warns if config changes delete records or lower durability, even with `--yes`, and asks for confirmation. A
 /// script is only warned, because released scripts change configs without `--yes`.
-pub async fn confirm_config_change(
+pub(crate) async fn confirm_config_change(
     yes: bool,
     cluster: &Cluster,
     resource: &ConfigResource,
@@ -67,7 +67,7 @@ pub async fn confirm_config_change(
 }
 
 /// Prints warnings to standard error.
-pub fn print_warnings(warnings: &[String]) {
+pub(crate) fn print_warnings(warnings: &[String]) {
     for warning in warnings {
         eprintln!("warning: {}", escape::line(warning));
     }

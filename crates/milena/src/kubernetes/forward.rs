@@ -11,7 +11,7 @@ use super::pods::Pods;
 use crate::output::escape;
 
 /// Dials broker pods through port-forwards.
-pub struct Forward {
+pub(crate) struct Forward {
     api: Api<Pod>,
     pods: Pods,
     port: u16,
@@ -19,7 +19,7 @@ pub struct Forward {
 
 impl Forward {
     /// Creates a dialer for `port` on the pods of a KafkaCluster.
-    pub fn new(client: Client, namespace: &str, pods: Pods, port: u16) -> Forward {
+    pub(crate) fn new(client: Client, namespace: &str, pods: Pods, port: u16) -> Forward {
         Forward { api: Api::namespaced(client, namespace), pods, port }
     }
 

@@ -9,7 +9,7 @@ use crate::CommandError;
 
 /// The fields of a `spec.listeners` entry that the CLI needs.
 #[derive(Clone, Debug, Deserialize)]
-pub struct Listener {
+pub(crate) struct Listener {
     pub name: String,
     pub port: u16,
     #[serde(default)]
@@ -35,7 +35,7 @@ const CERTIFICATE_PROPERTIES: [&str; 3] =
 
 impl Listener {
     /// Returns the default listener of a KafkaCluster that defines none.
-    pub fn plain(port: u16) -> Listener {
+    pub(crate) fn plain(port: u16) -> Listener {
         Listener { name: "internal".to_owned(), port, tls: false, authentication: None }
     }
 
@@ -91,7 +91,7 @@ impl Listener {
 }
 
 /// Chooses a listener for `properties`, and sets their `security.protocol` and `sasl.mechanism` to match it.
-pub fn choose<'a>(
+pub(crate) fn choose<'a>(
     listeners: &'a [Listener],
     properties: &mut Properties,
     namespace: &str,

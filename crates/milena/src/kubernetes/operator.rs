@@ -15,7 +15,7 @@ use crate::CommandError;
 const LEVELS_ANNOTATION: &str = "milena.dev/log-levels";
 /// Label selector for the operator's Deployment. Finding the Deployment also gives the name of the operator's
 /// Lease, because the Helm chart names them the same.
-pub const OPERATOR_LABEL: &str = "app.kubernetes.io/name=milena-operator";
+pub(crate) const OPERATOR_LABEL: &str = "app.kubernetes.io/name=milena-operator";
 
 #[derive(Deserialize)]
 struct Objects {
@@ -29,7 +29,7 @@ struct Object {
 
 /// Sets the level of each module in `changes`, removes those that map to `None`, and returns the resulting
 /// levels.
-pub async fn change_levels(
+pub(crate) async fn change_levels(
     client: &Client,
     namespace: Option<&str>,
     changes: BTreeMap<String, Option<String>>,

@@ -13,14 +13,14 @@ const MAX_PROBLEMS: usize = 10;
 /// The fields of a `spec.pools` entry that the CLI needs.
 #[derive(Clone, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Pool {
+pub(crate) struct Pool {
     name: String,
     first_id: i32,
     brokers: i32,
 }
 
 /// The pods of one KafkaCluster.
-pub struct Pods {
+pub(crate) struct Pods {
     /// Name of the KafkaCluster.
     pub cluster: String,
     /// The KafkaCluster's `spec.brokers`: the number of brokers that are not in `spec.pools`.
@@ -31,14 +31,14 @@ pub struct Pods {
 
 impl Pods {
     /// Returns the ids of all brokers in the spec.
-    pub fn ids(&self) -> impl Iterator<Item = i32> {
+    pub(crate) fn ids(&self) -> impl Iterator<Item = i32> {
         let pooled =
             self.pools.iter().flat_map(|pool| pool.first_id..pool.first_id.saturating_add(pool.brokers));
         (0..self.brokers).chain(pooled)
     }
 
     /// Returns a line for each pod that is missing or unready.
-    pub async fn problems(&self, client: Client, namespace: &str) -> Vec<String> {
+    pub(crate) async fn problems(&self, client: Client, namespace: &str) -> Vec<String> {
         let selector = ListParams::default().labels(&format!("milena.dev/cluster={}", self.cluster));
         let Ok(pods) = Api::<Pod>::namespaced(client.clone(), namespace).list(&selector).await else {
             return Vec::new();
@@ -69,7 +69,7 @@ impl Pods {
     }
 
     /// Returns the pod name of a broker, including a broker that its pool is about to remove.
-    pub fn name_of(&self, broker: i32) -> String {
+    pub(crate) fn name_of(&self, broker: i32) -> String {
         let below = self.pools.iter().filter(|pool| pool.first_id <= broker && broker >= self.brokers);
         match below.max_by_key(|pool| (broker.saturating_sub(pool.first_id) < pool.brokers, pool.first_id)) {
             Some(pool) => format!("{}-{}-{broker}", self.cluster, pool.name),

@@ -13,7 +13,7 @@ use super::{Metadata, access, cause, select};
 use crate::{CommandError, args::Connect};
 
 /// Returns the selected cluster's Secrets as a `List` that can be applied in any namespace.
-pub async fn export(flags: &Connect) -> Result<Value, CommandError> {
+pub(crate) async fn export(flags: &Connect) -> Result<Value, CommandError> {
     let (client, cluster) = select(&access(flags)?, flags).await?;
     let Metadata { name, namespace } = &cluster.metadata;
     let failed = |error| CommandError::new(cause(&error));

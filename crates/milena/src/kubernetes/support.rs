@@ -37,7 +37,7 @@ const LABELED_RESOURCES: [(&str, &str); 5] = [
 ];
 
 /// Adds the resources, logs and metrics of the selected KafkaCluster and of the operator.
-pub async fn collect(flags: &Connect, log_lines: u32, bundle: &mut Bundle) -> CommandResult {
+pub(crate) async fn collect(flags: &Connect, log_lines: u32, bundle: &mut Bundle) -> CommandResult {
     let (client, cluster) = match async { select(&access(flags)?, flags).await }.await {
         Ok(selected) => selected,
         Err(error) => {

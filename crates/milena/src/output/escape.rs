@@ -31,24 +31,24 @@ fn backslash(letter: char, safe: &mut String) {
 }
 
 /// Escapes `text`, including its newlines.
-pub fn line(text: &str) -> Cow<'_, str> {
+pub(crate) fn line(text: &str) -> Cow<'_, str> {
     if text.chars().any(is_unsafe) { escaped(text, &[], backslash).into() } else { text.into() }
 }
 
 /// Escapes `text`, but keeps its newlines.
-pub fn lines(text: &str) -> String {
+pub(crate) fn lines(text: &str) -> String {
     escaped(text, &['\n'], backslash)
 }
 
 /// Escapes serialized JSON or YAML with `\u` sequences, which leave the meaning of its strings unchanged.
-pub fn json(text: &str) -> String {
+pub(crate) fn json(text: &str) -> String {
     escaped(text, &['\n'], |letter, safe| {
         let _ = write!(safe, "\\u{:04x}", u32::from(letter));
     })
 }
 
 /// Escapes arbitrary bytes to one line. Invalid UTF-8 is shown as `\xff`.
-pub fn bytes(bytes: &[u8]) -> String {
+pub(crate) fn bytes(bytes: &[u8]) -> String {
     let mut safe = String::with_capacity(bytes.len());
     for chunk in bytes.utf8_chunks() {
         safe.push_str(&line(chunk.valid()));
@@ -60,7 +60,7 @@ pub fn bytes(bytes: &[u8]) -> String {
 }
 
 /// Quotes `name` as one shell word, for commands that the user may paste.
-pub fn shell_word(name: &str) -> String {
+pub(crate) fn shell_word(name: &str) -> String {
     let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "._-/:".contains(letter);
     match !name.is_empty() && name.chars().all(is_plain) {
         true => name.to_owned(),

@@ -4,7 +4,7 @@
 const INLINE_TAGS: &[&str] = &["a", "b", "code", "em", "i", "pre", "strong"];
 
 /// Returns `html` as plain text. Unknown tags, such as in `<host>:<port>`, are kept.
-pub fn text(html: &str) -> String {
+pub(crate) fn text(html: &str) -> String {
     let mut text = String::with_capacity(html.len());
     let mut rest = html;
     while let Some((before, after)) = rest.split_once('<') {

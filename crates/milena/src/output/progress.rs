@@ -10,20 +10,20 @@ const PROGRESS_DELAY: Duration = Duration::from_millis(700);
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A line that is overwritten in place, and erased on drop.
-pub struct Progress {
+pub(crate) struct Progress {
     is_visible: bool,
     next: Option<Instant>,
 }
 
 impl Progress {
     /// Creates a progress line, which is shown only if `wanted` is true and standard error is a terminal.
-    pub fn new(wanted: bool) -> Progress {
+    pub(crate) fn new(wanted: bool) -> Progress {
         let next = (wanted && io::stderr().is_terminal()).then(|| Instant::now() + PROGRESS_DELAY);
         Progress { is_visible: false, next }
     }
 
     /// Updates the line, at most once per `PROGRESS_INTERVAL`.
-    pub fn update(&mut self, text: impl FnOnce() -> String) {
+    pub(crate) fn update(&mut self, text: impl FnOnce() -> String) {
         if self.next.is_some_and(|next| Instant::now() >= next) {
             eprint!("\r{}\x1b[K", text());
             let _ = io::stderr().flush();

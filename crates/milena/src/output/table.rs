@@ -14,7 +14,7 @@ const MIN_COLUMN_WIDTH: usize = 10;
 
 /// The color of a cell.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Style {
+pub(crate) enum Style {
     /// The default color.
     #[default]
     Plain,
@@ -30,7 +30,7 @@ pub enum Style {
 
 impl Style {
     /// Returns the ANSI sequence that enables the style. `\x1b[0m` resets it.
-    pub const fn code(self) -> &'static str {
+    pub(crate) const fn code(self) -> &'static str {
         match self {
             Style::Plain => "",
             Style::Dim => "\x1b[2m",
@@ -43,7 +43,7 @@ impl Style {
 
 /// A table cell.
 #[derive(Clone, Debug)]
-pub struct Cell {
+pub(crate) struct Cell {
     text: String,
     style: Style,
 }
@@ -56,19 +56,19 @@ impl<T: ToString> From<T> for Cell {
 
 impl Cell {
     /// Creates a cell with a style.
-    pub fn styled(text: impl ToString, style: Style) -> Cell {
+    pub(crate) fn styled(text: impl ToString, style: Style) -> Cell {
         Cell { text: text.to_string(), style }
     }
 
     /// Creates a cell that shows `-` for `None`.
-    pub fn maybe(text: Option<impl ToString>) -> Cell {
+    pub(crate) fn maybe(text: Option<impl ToString>) -> Cell {
         text.map_or_else(|| Cell::styled("-", Style::Dim), Cell::from)
     }
 }
 
 /// Column titles and rows of escaped text.
 #[derive(Clone, Debug)]
-pub struct Table {
+pub(crate) struct Table {
     columns: Vec<Column>,
     rows: Vec<Vec<Cell>>,
 }
@@ -82,7 +82,7 @@ struct Column {
 
 impl Table {
     /// Creates an empty table. A title that starts with `>` marks a numeric column.
-    pub fn new(titles: &[&'static str]) -> Table {
+    pub(crate) fn new(titles: &[&'static str]) -> Table {
         let column = |title: &&'static str| match title.strip_prefix('>') {
             Some(title) => Column { title, numbers: true },
             None => Column { title, numbers: false },
@@ -91,7 +91,7 @@ impl Table {
     }
 
     /// Adds a row.
-    pub fn row(&mut self, cells: impl IntoIterator<Item = Cell>) {
+    pub(crate) fn row(&mut self, cells: impl IntoIterator<Item = Cell>) {
         let cell = |cell: Cell| Cell { text: escape::line(&cell.text).into_owned(), ..cell };
         self.rows.push(cells.into_iter().map(cell).collect());
     }
@@ -101,7 +101,7 @@ impl Table {
     ///
     /// # Errors
     /// Returns the list of columns if `by` names none of them.
-    pub fn sort(&mut self, by: &str) -> Result<(), String> {
+    pub(crate) fn sort(&mut self, by: &str) -> Result<(), String> {
         self.rows = self.order(by)?.into_iter().filter_map(|place| self.rows.get(place).cloned()).collect();
         Ok(())
     }
@@ -110,7 +110,7 @@ impl Table {
     ///
     /// # Errors
     /// Returns the list of columns if `by` names none of them.
-    pub fn order(&self, by: &str) -> Result<Vec<usize>, String> {
+    pub(crate) fn order(&self, by: &str) -> Result<Vec<usize>, String> {
         let (title, turned) = by.strip_prefix('-').map_or((by, false), |title| (title, true));
         let name = title.replace(['-', '_'], " ").to_ascii_uppercase();
         let Some(place) = self.columns.iter().position(|column| column.title == name) else {
@@ -135,7 +135,7 @@ impl Table {
     }
 
     /// Truncates the table to `rows` rows, the last of which says how many were omitted.
-    pub fn truncate(&mut self, rows: usize) {
+    pub(crate) fn truncate(&mut self, rows: usize) {
         let more = self.rows.len().saturating_sub(rows);
         if more > 0 {
             self.rows.truncate(rows.saturating_sub(1));
@@ -144,7 +144,7 @@ impl Table {
     }
 
     /// Writes the table. If `width` is given, truncates the widest text columns to fit.
-    pub fn write(&self, to: &mut impl Write, width: Option<usize>, colors: bool) -> io::Result<()> {
+    pub(crate) fn write(&self, to: &mut impl Write, width: Option<usize>, colors: bool) -> io::Result<()> {
         let widths = self.widths(width);
         let titles = self.columns.iter().map(|column| Cell::from(column.title)).collect();
         for row in std::iter::once(&titles).chain(&self.rows) {

@@ -14,7 +14,7 @@ const TEMPLATE_FIELDS: &str = "topic, partition, offset, timestamp, time, zone, 
 
 /// The parsed `--template` of `milena consume`: literal text and record fields.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Template(Vec<Part>);
+pub(crate) struct Template(Vec<Part>);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Part {
@@ -45,7 +45,7 @@ impl Template {
     ///
     /// # Errors
     /// Returns an error for an unknown field or an unclosed brace.
-    pub fn parse(text: &str) -> Result<Template, String> {
+    pub(crate) fn parse(text: &str) -> Result<Template, String> {
         let mut parts = Vec::new();
         let mut plain = String::new();
         let mut letters = text.chars().peekable();
@@ -87,7 +87,7 @@ impl Template {
     ///
     /// # Errors
     /// Returns the writer's error.
-    pub fn write(
+    pub(crate) fn write(
         &self,
         to: &mut impl io::Write,
         topic: &str,
@@ -152,7 +152,7 @@ fn field(name: &str) -> Result<Field, String> {
 }
 
 /// Formats a timestamp in the local time zone.
-pub fn time(milliseconds: Option<i64>) -> String {
+pub(crate) fn time(milliseconds: Option<i64>) -> String {
     let Some(time) = milliseconds.and_then(|time| Timestamp::from_millisecond(time).ok()) else {
         return "-".to_owned();
     };
@@ -166,12 +166,12 @@ fn zone(milliseconds: Option<i64>) -> String {
 }
 
 /// Formats a timestamp with its UTC offset, so that it stays unambiguous when pasted elsewhere.
-pub fn time_and_zone(milliseconds: Option<i64>) -> String {
+pub(crate) fn time_and_zone(milliseconds: Option<i64>) -> String {
     time(milliseconds) + &zone(milliseconds)
 }
 
 /// Formats a record's headers as `a=1 b=2`.
-pub fn headers(record: &Record) -> String {
+pub(crate) fn headers(record: &Record) -> String {
     let mut text = String::new();
     for header in &record.headers {
         let space = if text.is_empty() { "" } else { " " };

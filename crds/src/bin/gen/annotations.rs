@@ -57,7 +57,7 @@ const ANNOTATIONS: &[(&str, &[Row])] = &[
 ];
 
 /// Returns the page as Markdown.
-pub fn page() -> String {
+pub(crate) fn page() -> String {
     let mut page = HEAD.to_owned();
     for (kind, rows) in ANNOTATIONS {
         page.extend(

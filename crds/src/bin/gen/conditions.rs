@@ -10,7 +10,7 @@ failures also appear as Events. The message says what to do: read it with `kubec
 ";
 
 /// Returns the reference page.
-pub fn page() -> String {
+pub(crate) fn page() -> String {
     let mut page = INTRODUCTION.to_owned();
     for (title, rows) in milena_reasons::sections() {
         page += &format!("\n## {title}\n\n| Name | Meaning |\n|---|---|\n");

@@ -16,7 +16,7 @@ its kinds.
 ";
 
 /// Returns the page for these CustomResourceDefinitions.
-pub fn page(definitions: &[Value]) -> String {
+pub(crate) fn page(definitions: &[Value]) -> String {
     definitions.iter().map(section).fold(INTRODUCTION.to_owned(), |page, section| page + &section)
 }
 

@@ -12,7 +12,7 @@ const END_OF_GENERATED: &str =
 
 /// Returns the security properties to write into Bitnami's client files. `settings` is the container's full
 /// config, before any key was removed.
-pub fn generate(
+pub(crate) fn generate(
     settings: &Settings,
     listeners: &[Listener],
     users: &BTreeMap<String, String>,
@@ -40,7 +40,7 @@ pub fn generate(
 
 /// Returns a client file's new content: the generated properties, followed by its old content without the
 /// properties generated at an earlier start.
-pub fn merge(generated: &str, content: &str) -> String {
+pub(crate) fn merge(generated: &str, content: &str) -> String {
     let own = content.split_once(END_OF_GENERATED).map_or(content, |(_, own)| own);
     if generated.is_empty() { own.to_owned() } else { format!("{generated}{END_OF_GENERATED}{own}") }
 }

@@ -11,7 +11,7 @@ const MAX_GUESTS: usize = 99;
 
 /// The broker configuration of a guest, which is a container whose broker runs in the host container.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Guest {
+pub(crate) struct Guest {
     /// Advertised addresses by listener name.
     pub advertised: BTreeMap<String, Address>,
     /// The rack, or empty if there is none.
@@ -20,14 +20,14 @@ pub struct Guest {
 
 impl Guest {
     /// Encodes the guest as two tab-separated fields.
-    pub fn to_words(&self) -> String {
+    pub(crate) fn to_words(&self) -> String {
         let advertised: Vec<String> =
             self.advertised.iter().map(|(name, advertised)| format!("{name}://{advertised}")).collect();
         format!("{}\t{}", advertised.join(","), self.rack.replace(['\t', '\n'], " "))
     }
 
     /// Decodes a guest container's advertised listeners and rack, as encoded by `to_words`.
-    pub fn from_words(advertised: &str, rack: &str) -> Result<Guest, String> {
+    pub(crate) fn from_words(advertised: &str, rack: &str) -> Result<Guest, String> {
         let advertised = endpoints("advertised.listeners", advertised)?.into_iter().collect();
         Ok(Guest { advertised, rack: rack.to_owned() })
     }
@@ -35,10 +35,10 @@ impl Guest {
 
 /// The guest containers by broker ID. A guest's broker runs in another container, the host. The value is
 /// `None` if the host has the broker's data but the guest has not connected yet.
-pub type KnownGuests = BTreeMap<i32, Option<Guest>>;
+pub(crate) type KnownGuests = BTreeMap<i32, Option<Guest>>;
 
 /// The guest containers whose brokers this container runs.
-pub struct Guests {
+pub(crate) struct Guests {
     host: i32,
     /// The host container's listener names, sorted.
     listeners: Vec<String>,
@@ -51,31 +51,35 @@ pub struct Guests {
 impl Guests {
     /// Creates the list of guest containers. `with_data` lists the brokers whose data this container has from
     /// earlier starts.
-    pub fn new(host: i32, mut listeners: Vec<String>, with_data: impl IntoIterator<Item = i32>) -> Guests {
+    pub(crate) fn new(
+        host: i32,
+        mut listeners: Vec<String>,
+        with_data: impl IntoIterator<Item = i32>,
+    ) -> Guests {
         listeners.sort();
         let known = with_data.into_iter().filter(|id| *id != host).map(|id| (id, None)).collect();
         Guests { host, listeners, known, connections: BTreeMap::new() }
     }
 
     /// Returns all known guest containers, whether connected or not.
-    pub fn known(&self) -> &KnownGuests {
+    pub(crate) fn known(&self) -> &KnownGuests {
         &self.known
     }
 
     /// Returns whether a guest's container is connected.
-    pub fn is_present(&self, id: i32) -> bool {
+    pub(crate) fn is_present(&self, id: i32) -> bool {
         self.connections.contains_key(&id)
     }
 
     /// Returns whether the cluster is complete: at least `brokers` containers are present, counting the host,
     /// and so is every guest container whose broker has data.
-    pub fn are_complete(&self, brokers: usize) -> bool {
+    pub(crate) fn are_complete(&self, brokers: usize) -> bool {
         self.connections.len() >= self.known.len().max(brokers.saturating_sub(1))
     }
 
     /// Registers a guest container's connection and returns its broker ID. A container without an ID takes
     /// over the ID of a disconnected guest if there is one.
-    pub fn admit(&mut self, id: Option<i32>, guest: Guest) -> Result<i32, String> {
+    pub(crate) fn admit(&mut self, id: Option<i32>, guest: Guest) -> Result<i32, String> {
         if !guest.advertised.keys().eq(&self.listeners) {
             return Err(format!(
                 "all containers of a cluster must use the same listener names, and the container that runs the \
@@ -100,7 +104,7 @@ impl Guests {
     }
 
     /// Records that a guest container's connection, registered by `admit`, has closed.
-    pub fn record_disconnect(&mut self, id: i32) {
+    pub(crate) fn record_disconnect(&mut self, id: i32) {
         if let Some(others) = self.connections.remove(&id).filter(|open| *open > 1).map(|open| open - 1) {
             self.connections.insert(id, others);
         }

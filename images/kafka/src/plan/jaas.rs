@@ -14,18 +14,18 @@ enum Token {
 }
 
 /// Returns the JAAS file named by the JVM options in `KAFKA_OPTS`.
-pub fn file_in(options: &str) -> Option<&str> {
+pub(crate) fn file_in(options: &str) -> Option<&str> {
     let mut words = options.split_whitespace().map(|option| option.trim_matches(['"', '\'']));
     words.find_map(|option| option.strip_prefix(FILE_OPTION)).map(|file| file.trim_start_matches('='))
 }
 
 /// Returns the names and passwords of the users that a broker accepts.
-pub fn users(content: impl AsRef<[u8]>) -> Result<Vec<(String, String)>, String> {
+pub(crate) fn users(content: impl AsRef<[u8]>) -> Result<Vec<(String, String)>, String> {
     Ok(modules(content.as_ref(), "KafkaServer")?.iter().flat_map(users_of).collect())
 }
 
 /// Returns a client's user name and password.
-pub fn client_login(content: impl AsRef<[u8]>) -> Result<Option<(String, String)>, String> {
+pub(crate) fn client_login(content: impl AsRef<[u8]>) -> Result<Option<(String, String)>, String> {
     Ok(modules(content.as_ref(), "KafkaClient")?.iter().find_map(own_login))
 }
 

@@ -11,7 +11,7 @@ const PROTOCOLS: [&str; 4] = ["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"];
 
 /// A host, which may be empty, and a port.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Address {
+pub(crate) struct Address {
     /// The host, without IPv6 brackets.
     pub host: String,
     /// The port.
@@ -20,7 +20,7 @@ pub struct Address {
 
 impl Address {
     /// Parses `HOST:PORT`. If there are several hosts, as from `hostname -i`, the first is used.
-    pub fn parse(text: &str) -> Option<Address> {
+    pub(crate) fn parse(text: &str) -> Option<Address> {
         let (hosts, port) = text.rsplit_once(':')?;
         let host = hosts.split_whitespace().next().unwrap_or_default().trim_matches(['[', ']']);
         let host = if ["0.0.0.0", "::"].contains(&host) { "" } else { host };
@@ -28,12 +28,12 @@ impl Address {
     }
 
     /// Returns the address with `host` filled in if its own host is empty.
-    pub fn or_host(&self, host: &str) -> Address {
+    pub(crate) fn or_host(&self, host: &str) -> Address {
         Address { host: if self.host.is_empty() { host } else { &self.host }.to_owned(), port: self.port }
     }
 
     /// Returns whether the host is a loopback address.
-    pub fn is_loopback(&self) -> bool {
+    pub(crate) fn is_loopback(&self) -> bool {
         ["localhost", "127.0.0.1", "::1"].contains(&self.host.as_str())
     }
 }
@@ -46,7 +46,7 @@ impl fmt::Display for Address {
 
 /// A listener for clients.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Listener {
+pub(crate) struct Listener {
     /// The listener name in uppercase.
     pub name: String,
     /// The security protocol, one of `PROTOCOLS`.
@@ -65,30 +65,30 @@ pub struct Listener {
 
 impl Listener {
     /// Returns whether the listener uses SASL.
-    pub fn has_sasl(&self) -> bool {
+    pub(crate) fn has_sasl(&self) -> bool {
         self.protocol.starts_with("SASL")
     }
 
     /// Returns whether the listener uses TLS.
-    pub fn has_tls(&self) -> bool {
+    pub(crate) fn has_tls(&self) -> bool {
         self.protocol.ends_with("SSL")
     }
 
     /// Removes and returns this listener's override of a config key.
-    pub fn take_own(&self, settings: &mut Settings, name: &str) -> Option<String> {
+    pub(crate) fn take_own(&self, settings: &mut Settings, name: &str) -> Option<String> {
         settings.take(&format!("listener.name.{}.{name}", self.name))
     }
 }
 
 /// Returns a loopback address at which programs in this container reach the broker without authentication.
-pub fn unauthenticated_address(listeners: &[Listener]) -> Result<String, String> {
+pub(crate) fn unauthenticated_address(listeners: &[Listener]) -> Result<String, String> {
     let open = listeners.iter().find(|listener| listener.protocol == "PLAINTEXT");
     open.map(|listener| format!("127.0.0.1:{}", listener.address.port))
         .ok_or_else(|| "every listener requires TLS or authentication".to_owned())
 }
 
 /// Parses the names and addresses in a config value such as `listeners`.
-pub fn endpoints(setting: &str, text: &str) -> Result<Vec<(String, Address)>, String> {
+pub(crate) fn endpoints(setting: &str, text: &str) -> Result<Vec<(String, Address)>, String> {
     let endpoint = |text: &str| {
         let (name, address) = text.split_once("://")?;
         let is_name = !name.is_empty()
@@ -100,7 +100,10 @@ pub fn endpoints(setting: &str, text: &str) -> Result<Vec<(String, Address)>, St
 }
 
 /// Removes the listener keys from `settings`. Returns the client listeners and the controller address.
-pub fn take_from(settings: &mut Settings, role: &Role) -> Result<(Vec<Listener>, Option<Address>), String> {
+pub(crate) fn take_from(
+    settings: &mut Settings,
+    role: &Role,
+) -> Result<(Vec<Listener>, Option<Address>), String> {
     let mut advertised =
         endpoints("advertised.listeners", &settings.take("advertised.listeners").unwrap_or_default())?;
     let mut given = endpoints("listeners", &settings.take("listeners").unwrap_or_default())?;

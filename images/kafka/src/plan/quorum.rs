@@ -19,7 +19,7 @@ const REPLICATION_FACTORS: [&str; 2] = ["offsets.topic.replication.factor", "def
 /// The controller or ZooKeeper address at which the containers of a cluster meet. There they choose the
 /// *host*, the one container that runs all brokers.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Rendezvous {
+pub(crate) struct Rendezvous {
     /// The address of the first controller or the first ZooKeeper server.
     pub address: Address,
     /// The ZooKeeper chroot path, which may be empty. `None` if the rendezvous point is a controller.
@@ -32,7 +32,7 @@ pub struct Rendezvous {
 
 /// A container's role in a multi-container cluster.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Role {
+pub(crate) enum Role {
     /// This container is always the host, which runs the brokers of all containers. That applies if its
     /// config refers to no other container. It also applies to the first KRaft voter, because the other
     /// containers connect to that voter's controller port.
@@ -47,7 +47,7 @@ pub enum Role {
 
 /// A container's role in its cluster and the expected cluster size, derived from its KRaft or ZooKeeper
 /// config.
-pub struct Quorum {
+pub(crate) struct Quorum {
     /// The container's role.
     pub role: Role,
     /// The container's host name in the voter list, if it is a voter.
@@ -59,7 +59,7 @@ pub struct Quorum {
 impl Quorum {
     /// Removes the KRaft and ZooKeeper keys from `settings`, and derives the container's role from them.
     /// `given_id` is its configured node ID, if any.
-    pub fn take_from(settings: &mut Settings, given_id: Option<i32>) -> Result<Quorum, String> {
+    pub(crate) fn take_from(settings: &mut Settings, given_id: Option<i32>) -> Result<Quorum, String> {
         let id = given_id.unwrap_or(1);
         let roles = settings.take("process.roles").unwrap_or_default();
         let has = |role| list(&roles).any(|given| given == role);

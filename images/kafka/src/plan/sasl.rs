@@ -12,7 +12,7 @@ const BITNAMI_JAAS_FILES: [&str; 2] =
 /// Sets each listener's SASL mechanisms. Removes the listeners that have no supported mechanism and returns
 /// their names. Their ports stay closed, because substituting another mechanism would admit clients that
 /// Kafka rejects.
-pub fn select_mechanisms(
+pub(crate) fn select_mechanisms(
     settings: &mut Settings,
     listeners: &mut Vec<Listener>,
     notes: &mut Vec<String>,
@@ -53,7 +53,7 @@ pub fn select_mechanisms(
 }
 
 /// Returns the passwords by user.
-pub fn take_users(
+pub(crate) fn take_users(
     settings: &mut Settings,
     listeners: &[Listener],
     file_system: &FileSystem<'_>,

@@ -6,11 +6,11 @@ use crate::settings::Settings;
 /// Directory in which the Apache and Confluent images resolve `…_FILENAME` and `…_CREDENTIALS`.
 const SECRETS: &str = "/etc/kafka/secrets";
 /// Directories in which Bitnami's image looks for stores.
-pub const BITNAMI_CERTIFICATES: [&str; 2] =
+pub(crate) const BITNAMI_CERTIFICATES: [&str; 2] =
     ["/bitnami/kafka/config/certs", "/opt/bitnami/kafka/config/certs"];
 
 /// A keystore or truststore in any format that Kafka supports.
-pub struct Store {
+pub(crate) struct Store {
     /// The file path or config key that the store was read from, for error messages.
     pub name: String,
     /// The raw content.
@@ -23,7 +23,7 @@ pub struct Store {
 
 /// The keystore and truststore for TLS listeners.
 #[derive(Default)]
-pub struct Stores {
+pub(crate) struct Stores {
     /// The broker's key and certificate.
     pub keys: Option<Store>,
     /// The CAs for client certificates.
@@ -32,7 +32,7 @@ pub struct Stores {
 
 /// Sets whether each listener requires client certificates, and reads the stores. The keystore is that of the
 /// first TLS listener.
-pub fn take_from(
+pub(crate) fn take_from(
     settings: &mut Settings,
     listeners: &mut [Listener],
     file_system: &FileSystem<'_>,

@@ -15,7 +15,7 @@ const SOCKET: &str = "orders";
 const MAX_LINE_BYTES: u64 = 16 << 10;
 
 /// A request from a script on the control socket, which awaits its response.
-pub struct ControlRequest {
+pub(crate) struct ControlRequest {
     /// The request line: `stop`, `address`, `zookeeper`, or `advertise LISTENERS`.
     pub text: String,
     reply: oneshot::Sender<Result<String, String>>,
@@ -23,13 +23,13 @@ pub struct ControlRequest {
 
 impl ControlRequest {
     /// Sends the response if the requester is still waiting.
-    pub fn respond(self, reply: Result<String, String>) {
+    pub(crate) fn respond(self, reply: Result<String, String>) {
         let _ = self.reply.send(reply);
     }
 }
 
 /// Reads a line without its terminator. Returns an empty string if there is no complete line.
-pub async fn read_line(stream: &mut BufReader<impl AsyncRead + Unpin>) -> String {
+pub(crate) async fn read_line(stream: &mut BufReader<impl AsyncRead + Unpin>) -> String {
     let mut line = String::new();
     let _ = stream.take(MAX_LINE_BYTES).read_line(&mut line).await;
     line.strip_suffix('\n').unwrap_or_default().to_owned()
@@ -37,7 +37,7 @@ pub async fn read_line(stream: &mut BufReader<impl AsyncRead + Unpin>) -> String
 
 /// Starts accepting control requests. Failure is ignored, so that everything else works if `/tmp` is
 /// read-only.
-pub fn listen(events: mpsc::UnboundedSender<Event>) {
+pub(crate) fn listen(events: mpsc::UnboundedSender<Event>) {
     let Some(listener) = state::new_path(SOCKET).ok().and_then(|path| UnixListener::bind(path).ok()) else {
         return;
     };
@@ -58,12 +58,12 @@ pub fn listen(events: mpsc::UnboundedSender<Event>) {
 }
 
 /// Returns whether the main process is accepting control requests.
-pub async fn is_listening() -> bool {
+pub(crate) async fn is_listening() -> bool {
     UnixStream::connect(state::path(SOCKET)).await.is_ok()
 }
 
 /// Sends a control request and waits until it completes.
-pub async fn send(order: &str) -> CliResult<String> {
+pub(crate) async fn send(order: &str) -> CliResult<String> {
     let absent = |_| "no broker runs in this container";
     let mut stream = BufReader::new(UnixStream::connect(state::path(SOCKET)).await.map_err(absent)?);
     stream.write_all(format!("{}\n", order.replace('\n', " ")).as_bytes()).await.map_err(absent)?;

@@ -34,7 +34,7 @@ const RECORD_CHECK_INTERVAL: Duration = Duration::from_millis(400);
 const UNRESPONSIVE_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// How long a container without data waits before it tries to become the host, the container that runs all
 /// brokers. Broker 1 does not wait. The delay lets a container with data, or broker 1, become the host first.
-pub const CLAIM_DELAY: Duration = RECORD_CHECK_INTERVAL.saturating_mul(3);
+pub(crate) const CLAIM_DELAY: Duration = RECORD_CHECK_INTERVAL.saturating_mul(3);
 
 /// A connection to the controller or ZooKeeper that stores the host container's address.
 enum Connection {
@@ -59,7 +59,7 @@ enum RecordState {
 }
 
 /// One container's state in the election of the host, which runs all brokers of the cluster.
-pub struct HostElection {
+pub(crate) struct HostElection {
     point: Rendezvous,
     peers: Arc<PeerPort>,
     connection: Option<Connection>,
@@ -69,14 +69,14 @@ pub struct HostElection {
 
 impl HostElection {
     /// Creates this container's election state. Does not connect to the controller or ZooKeeper yet.
-    pub fn new(point: Rendezvous, peers: Arc<PeerPort>) -> HostElection {
+    pub(crate) fn new(point: Rendezvous, peers: Arc<PeerPort>) -> HostElection {
         HostElection { point, peers, connection: None, own_ip: None }
     }
 
     /// Returns the address of the host container, which runs all brokers, or `None` if this container becomes
     /// the host. This container tries to become the host once there has been no host for `claim_after`. If
     /// `claim_after` is `None`, it never tries.
-    pub async fn find_host(&mut self, claim_after: Option<Duration>) -> Option<Address> {
+    pub(crate) async fn find_host(&mut self, claim_after: Option<Duration>) -> Option<Address> {
         let (begun, mut vacant_since, mut mute_since, mut has_warned) = (Instant::now(), None, None, false);
         loop {
             let finding = self.read_record().await;
@@ -126,7 +126,7 @@ impl HostElection {
 
     /// Makes sure that the controller or ZooKeeper keeps storing this container's address as the host
     /// container's address. Returns only if another container is also acting as the host.
-    pub async fn stay_host(mut self) -> Failure {
+    pub(crate) async fn stay_host(mut self) -> Failure {
         let mut replaced = 0;
         loop {
             let place = self.point.address.clone();

@@ -28,7 +28,11 @@ const PING_INTERVAL: Duration = Duration::from_secs(2);
 /// Runs this container as a guest: the container that runs all brokers (the host) also runs this container's
 /// broker, and this container proxies client connections there. Returns `Ok` only if this container is
 /// elected as the host instead.
-pub async fn serve_unless_host(plan: &Plan, point: &Rendezvous, election: &mut HostElection) -> CliResult {
+pub(crate) async fn serve_unless_host(
+    plan: &Plan,
+    point: &Rendezvous,
+    election: &mut HostElection,
+) -> CliResult {
     let (mut claim_after, mut directory) = match &plan.past {
         VolumeHistory::Guest(directory) => (None, directory.clone()),
         VolumeHistory::None if !(plan.has_id && plan.id == 1) => (Some(CLAIM_DELAY), String::new()),

@@ -71,7 +71,7 @@ struct Host<'a> {
 
 /// Runs the brokers until the container stops. `own_ip` is the address at which other containers reach it, if
 /// known.
-pub async fn serve(
+pub(crate) async fn serve(
     plan: &Plan,
     (peers, own_ip): (Arc<PeerPort>, Option<IpAddr>),
     mut signals: StopSignals,

@@ -43,7 +43,7 @@ const OTHER_PORTS: [(&str, &str); 2] =
     [("MILENA_HTTP_LISTEN", "See how"), ("MILENA_SCHEMAS_LISTEN", "Schema registry")];
 
 /// The launch configuration of the broker process.
-pub struct Launch {
+pub(crate) struct Launch {
     /// The listeners, with the addresses that the process binds.
     pub listeners: Vec<Listener>,
     /// The brokers that the process runs for other containers, by broker ID.
@@ -64,7 +64,7 @@ pub struct Launch {
 
 impl Launch {
     /// Creates the data directories and writes the TLS stores as PEM files.
-    pub fn prepare(plan: &Plan) -> CliResult<Launch> {
+    pub(crate) fn prepare(plan: &Plan) -> CliResult<Launch> {
         let (mut config, owner) = (plan.config.clone(), prepare_data_dirs(&plan.data_dirs)?);
         config.insert("log.dirs".to_owned(), plan.data_dirs.join(","));
         for (kind, store) in [("keystore", &plan.stores.keys), ("truststore", &plan.stores.trusted)] {
@@ -93,7 +93,7 @@ impl Launch {
 
     /// Sets the advertised address of each listener named in `advertised`. The change takes effect when the broker
     /// process next starts.
-    pub fn advertise(&mut self, advertised: &[(String, Address)]) -> Result<(), String> {
+    pub(crate) fn advertise(&mut self, advertised: &[(String, Address)]) -> Result<(), String> {
         for (name, address) in advertised {
             let listener = self.listeners.iter_mut().find(|listener| listener.name == *name);
             listener.ok_or_else(|| format!("unknown listener {name}"))?.advertised = address.clone();
@@ -144,7 +144,7 @@ impl Launch {
 
 /// Returns the bind address for an entry of `listeners`. A loopback host is bound as given. Any other host is
 /// replaced by all interfaces, because it is a name of this container that may not resolve yet.
-pub fn socket_address(address: &Address) -> SocketAddr {
+pub(crate) fn socket_address(address: &Address) -> SocketAddr {
     let ip: IpAddr = match address.is_loopback() {
         true => address.host.parse().unwrap_or(Ipv4Addr::LOCALHOST.into()),
         false if TcpListener::bind((Ipv6Addr::UNSPECIFIED, 0)).is_ok() => Ipv6Addr::UNSPECIFIED.into(),
@@ -154,7 +154,7 @@ pub fn socket_address(address: &Address) -> SocketAddr {
 }
 
 /// Finds `count` consecutive free ports below the ephemeral range, and returns the first.
-pub fn free_ports(count: u16) -> CliResult<u16> {
+pub(crate) fn free_ports(count: u16) -> CliResult<u16> {
     let is_free = |first: &u16| {
         (*first..first.saturating_add(count))
             .all(|port| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok())
@@ -184,12 +184,12 @@ fn prepare_data_dirs(dirs: &[String]) -> CliResult<Option<(u32, u32)>> {
 }
 
 /// Returns the path of a program in the same directory as this executable.
-pub fn program(name: &str) -> PathBuf {
+pub(crate) fn program(name: &str) -> PathBuf {
     env::current_exe().map_or_else(|_| name.into(), |own| own.with_file_name(name))
 }
 
 /// Runs `milena-kafka SCRIPT WORDS…` as a background process.
-pub fn in_background(script: &str, words: &[String]) -> CliResult {
+pub(crate) fn in_background(script: &str, words: &[String]) -> CliResult {
     let mut command = Command::new(program("milena-kafka"));
     let started =
         command.arg(script).args(words).stdin(Stdio::null()).stdout(Stdio::null()).process_group(0).spawn();
@@ -197,11 +197,11 @@ pub fn in_background(script: &str, words: &[String]) -> CliResult {
 }
 
 /// The broker process.
-pub struct Broker(Child);
+pub(crate) struct Broker(Child);
 
 impl Broker {
     /// Starts the process. `events` is notified when it is ready and when it exits.
-    pub fn start(launch: &Launch, events: mpsc::UnboundedSender<Event>) -> CliResult<Broker> {
+    pub(crate) fn start(launch: &Launch, events: mpsc::UnboundedSender<Event>) -> CliResult<Broker> {
         let mut command = Command::new(program("milena-broker"));
         // Use environment variables, because passwords on the command line are visible to everyone. The
         // user's own `MILENA_*` values take precedence.
@@ -250,13 +250,13 @@ impl Broker {
     }
 
     /// Requests a graceful shutdown.
-    pub fn stop(&self) {
+    pub(crate) fn stop(&self) {
         // The process may already have exited.
         let _ = kill_process(Pid::from_child(&self.0), Signal::TERM);
     }
 
     /// Waits for the process to exit and returns its result.
-    pub fn wait(&mut self) -> CliResult {
+    pub(crate) fn wait(&mut self) -> CliResult {
         match self.0.wait().map_err(|error| error.to_string())? {
             // Death by SIGTERM is clean: the process had not installed its handlers yet, so it had nothing to
             // flush.

@@ -39,22 +39,22 @@ use crate::{
 
 /// Loopback ports of the running brokers, by broker ID and listener name. `None` while the broker process
 /// starts.
-pub type Routes = Option<BTreeMap<i32, BTreeMap<String, u16>>>;
+pub(crate) type Routes = Option<BTreeMap<i32, BTreeMap<String, u16>>>;
 
 /// A special value for the address of the host (the container that runs all brokers). It means that the
 /// controller or ZooKeeper container that stores the address is itself the host. While this value is stored,
 /// other containers cannot become the host: their `claim` requests are rejected.
-pub const HERE: &str = "here";
+pub(crate) const HERE: &str = "here";
 
 /// The address of the container that runs all brokers (the host), and a version number. An update must name
 /// the current version (compare-and-swap), so only one of two competing containers becomes the host.
 #[derive(Default)]
-pub struct HostRecord(Mutex<(i32, String)>);
+pub(crate) struct HostRecord(Mutex<(i32, String)>);
 
 impl HostRecord {
     /// Handles a request to read (`host`) or replace (`claim`) the host container's address. Returns `None`
     /// for other requests.
-    pub fn respond(&self, words: &[&str]) -> Option<String> {
+    pub(crate) fn respond(&self, words: &[&str]) -> Option<String> {
         let mut record = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         match words {
             ["host"] => Some(format!("{}\t{}", record.0, record.1)),
@@ -69,7 +69,7 @@ impl HostRecord {
 }
 
 /// The server on which this container receives requests from the cluster's other containers.
-pub struct PeerPort {
+pub(crate) struct PeerPort {
     /// The port on which this container listens for other containers, or 0 if it does not listen because no
     /// other container can discover it.
     pub port: u16,
@@ -88,7 +88,7 @@ pub struct PeerPort {
 
 impl PeerPort {
     /// Starts listening for the cluster's other containers at `address`, if it is set.
-    pub async fn open(
+    pub(crate) async fn open(
         address: Option<&Address>,
         plan: &Plan,
         events: mpsc::UnboundedSender<Event>,
@@ -164,7 +164,7 @@ impl PeerPort {
 
     /// Proxies a client connection to a broker in this container. The client waits while the broker process
     /// starts.
-    pub async fn proxy_to_broker(&self, client: Lines, id: i32, listener: &str) -> Option<()> {
+    pub(crate) async fn proxy_to_broker(&self, client: Lines, id: i32, listener: &str) -> Option<()> {
         let mut routes = self.routes.subscribe();
         let port = *routes.wait_for(Option::is_some).await.ok()?.as_ref()?.get(&id)?.get(listener)?;
         relay(client, connect(&on_loopback(port)).await?).await

@@ -12,21 +12,21 @@ use super::{control::read_line, launch::socket_address};
 use crate::{CliResult, plan::listeners::Address};
 
 /// Delay before retrying an unreachable container.
-pub const RECONNECT_PAUSE: Duration = Duration::from_millis(100);
+pub(crate) const RECONNECT_PAUSE: Duration = Duration::from_millis(100);
 /// Time without a response after which another container is considered down.
-pub const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
+pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A buffered connection for the line-based protocol between the containers of a cluster.
-pub type Lines = BufReader<TcpStream>;
+pub(crate) type Lines = BufReader<TcpStream>;
 
 /// Binds an address from `listeners`.
-pub async fn bind(address: &Address) -> CliResult<TcpListener> {
+pub(crate) async fn bind(address: &Address) -> CliResult<TcpListener> {
     let bound = TcpListener::bind(socket_address(address)).await;
     Ok(bound.map_err(|error| format!("cannot listen on port {}: {error}", address.port))?)
 }
 
 /// Accepts connections in the background and handles each in its own task.
-pub fn spawn_accept_loop<F>(listener: TcpListener, handle: impl Fn(Lines) -> F + Send + 'static)
+pub(crate) fn spawn_accept_loop<F>(listener: TcpListener, handle: impl Fn(Lines) -> F + Send + 'static)
 where
     F: Future<Output = Option<()>> + Send + 'static,
 {
@@ -46,7 +46,7 @@ where
 }
 
 /// Connects to an address. Returns `None` on failure or timeout.
-pub async fn connect(address: &Address) -> Option<Lines> {
+pub(crate) async fn connect(address: &Address) -> Option<Lines> {
     let host = if address.host.is_empty() { "localhost" } else { &address.host };
     let stream = timeout(RESPONSE_TIMEOUT, TcpStream::connect((host, address.port))).await.ok()?.ok()?;
     stream.set_nodelay(true).ok()?;
@@ -54,22 +54,22 @@ pub async fn connect(address: &Address) -> Option<Lines> {
 }
 
 /// Writes a line. Returns `None` if the connection is closed.
-pub async fn write_line(stream: &mut Lines, line: &str) -> Option<()> {
+pub(crate) async fn write_line(stream: &mut Lines, line: &str) -> Option<()> {
     stream.write_all(format!("{line}\n").as_bytes()).await.ok()
 }
 
 /// Sends a line and returns the response line.
-pub async fn send_request(stream: &mut Lines, line: &str) -> Option<String> {
+pub(crate) async fn send_request(stream: &mut Lines, line: &str) -> Option<String> {
     write_line(stream, line).await?;
     timeout(RESPONSE_TIMEOUT, read_line(stream)).await.ok().filter(|response| !response.is_empty())
 }
 
 /// Copies bytes in both directions until both sides have closed.
-pub async fn relay(mut client: Lines, mut server: Lines) -> Option<()> {
+pub(crate) async fn relay(mut client: Lines, mut server: Lines) -> Option<()> {
     copy_bidirectional(&mut client, &mut server).await.ok().map(drop)
 }
 
 /// Returns the loopback address with this port.
-pub fn on_loopback(port: u16) -> Address {
+pub(crate) fn on_loopback(port: u16) -> Address {
     Address { host: "127.0.0.1".to_owned(), port }
 }

@@ -15,7 +15,7 @@ use crate::plan::{listeners::Listener, quorum::Rendezvous};
 
 /// Password sent for new sessions. ZooKeeper ignores it, but this image's ZooKeeper stub uses it to recognize
 /// other containers of this image.
-pub const CONTAINER_SESSION_PASSWORD: &[u8; 16] = b"milena-container";
+pub(crate) const CONTAINER_SESSION_PASSWORD: &[u8; 16] = b"milena-container";
 
 const CREATE: i32 = 1;
 const GET_DATA: i32 = 4;
@@ -34,7 +34,7 @@ const REGISTRATION_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// A ZooKeeper session, which expires a few seconds after it is dropped. Its methods return `None` if the
 /// session is no longer usable.
-pub struct Session(Lines);
+pub(crate) struct Session(Lines);
 
 fn put_buffer(frame: &mut Vec<u8>, bytes: &[u8]) -> Option<()> {
     frame.put_i32(i32::try_from(bytes.len()).ok()?);
@@ -53,7 +53,7 @@ fn decode_node(mut response: Bytes) -> Option<(i32, String)> {
 
 impl Session {
     /// Opens a session. Returns `None` if the peer is not a ZooKeeper server or is not ready.
-    pub async fn begin(stream: Lines) -> Option<Session> {
+    pub(crate) async fn begin(stream: Lines) -> Option<Session> {
         // A ZooKeeper connect request: protocol version and last zxid (both 0), session timeout, session ID
         // (0 for a new session), and password.
         let mut request = vec![0; 12];
@@ -92,7 +92,7 @@ impl Session {
     }
 
     /// Returns a node's version and data.
-    pub async fn read(&mut self, path: &str) -> Option<(i32, String)> {
+    pub(crate) async fn read(&mut self, path: &str) -> Option<(i32, String)> {
         match self.request(GET_DATA, path, &[0]).await? {
             (0, response) => decode_node(response),
             (NO_NODE, _) => Some((NO_VERSION, String::new())),
@@ -101,7 +101,7 @@ impl Session {
     }
 
     /// Returns the names of a node's children.
-    pub async fn children(&mut self, path: &str) -> Option<Vec<String>> {
+    pub(crate) async fn children(&mut self, path: &str) -> Option<Vec<String>> {
         let (0, mut response) = self.request(GET_CHILDREN, path, &[0]).await? else { return None };
         let names = (0..response.try_get_i32().ok()?).map(|_| {
             let length = usize::try_from(response.try_get_i32().ok()?).ok()?;
@@ -125,7 +125,7 @@ impl Session {
     }
 
     /// Writes `text` to a znode if the znode's version is still `version`. Returns whether it was written.
-    pub async fn replace(&mut self, path: &str, version: i32, text: &str) -> Option<bool> {
+    pub(crate) async fn replace(&mut self, path: &str, version: i32, text: &str) -> Option<bool> {
         if version == NO_VERSION {
             return self.create(path, text, false).await;
         }
@@ -139,7 +139,7 @@ impl Session {
 
 /// Keeps a broker registered under `/brokers/ids`, where start scripts count brokers and legacy tools
 /// discover them.
-pub fn register_broker(point: &Rendezvous, id: i32, listeners: &[Listener]) {
+pub(crate) fn register_broker(point: &Rendezvous, id: i32, listeners: &[Listener]) {
     let (Some(chroot), Some(first)) = (point.chroot.clone(), listeners.first()) else { return };
     let endpoints: Vec<_> =
         listeners.iter().map(|one| format!("{}://{}", one.name, one.advertised)).collect();

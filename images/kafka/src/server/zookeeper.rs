@@ -15,7 +15,7 @@ use super::{
 use crate::{CliResult, plan::listeners::Address, settings::Settings};
 
 /// Runs `zookeeper-server-start FILE`.
-pub async fn start_with_file(words: &[String]) -> CliResult {
+pub(crate) async fn start_with_file(words: &[String]) -> CliResult {
     let (file, rest) = words.split_first().ok_or("USAGE: zookeeper-server-start.sh zookeeper.properties")?;
     if file == "-daemon" {
         return launch::in_background("zookeeper-server-start", rest);
@@ -26,7 +26,7 @@ pub async fn start_with_file(words: &[String]) -> CliResult {
 }
 
 /// Runs the ZooKeeper stub on `port` until the process is stopped.
-pub async fn run_stub(port: &str) -> CliResult {
+pub(crate) async fn run_stub(port: &str) -> CliResult {
     let mut signals = StopSignals::install()?;
     let address = Address::parse(&format!(":{port}"))
         .ok_or_else(|| format!("clientPort: '{port}' is not a valid port"))?;

@@ -28,7 +28,7 @@ const CLIENT_OPTIONS: [(&str, ResourceKind, &[Operation]); 5] = [
 ];
 
 /// Runs the tool with these arguments.
-pub async fn run(words: &[String]) -> CliResult {
+pub(crate) async fn run(words: &[String]) -> CliResult {
     let flags = parse(words, OPTIONS)?;
     let action = flags.action(&["add", "remove", "list"])?;
     let resources = resources(&flags);

@@ -14,11 +14,11 @@ use milena_admin::{Cluster, Error, KafkaError, NewTopic, Resource, Topic};
 const CHANGE_TIMEOUT_MS: i32 = 30_000;
 
 /// The replicas of each partition, with the preferred leader first.
-pub struct Assignment(Vec<Vec<BrokerId>>);
+pub(crate) struct Assignment(Vec<Vec<BrokerId>>);
 
 impl Assignment {
     /// Parses `1:2,2:3`, in which commas separate partitions and colons separate replicas.
-    pub fn parse(text: &str) -> Result<Assignment, String> {
+    pub(crate) fn parse(text: &str) -> Result<Assignment, String> {
         let mut partitions: Vec<Vec<BrokerId>> = Vec::new();
         for (partition, part) in text.trim_end_matches(',').split(',').enumerate() {
             let ids =
@@ -38,7 +38,7 @@ impl Assignment {
     }
 
     /// Creates a topic with this assignment.
-    pub async fn create_topic(&self, cluster: &Cluster, topic: &NewTopic) -> Result<(), Error> {
+    pub(crate) async fn create_topic(&self, cluster: &Cluster, topic: &NewTopic) -> Result<(), Error> {
         let text = |text: &String| StrBytes::from_string(text.clone());
         let assignments = (0..).zip(&self.0).map(|(partition, ids)| {
             CreatableReplicaAssignment::default().with_partition_index(partition).with_broker_ids(ids.clone())
@@ -62,7 +62,7 @@ impl Assignment {
 
     /// Increases a topic's partitions to `count`. As in Kafka, the assignment also lists the existing
     /// partitions, whose entries are ignored.
-    pub async fn grow_topic(&self, cluster: &Cluster, topic: &Topic, count: i32) -> Result<(), Error> {
+    pub(crate) async fn grow_topic(&self, cluster: &Cluster, topic: &Topic, count: i32) -> Result<(), Error> {
         let added = self.0.iter().skip(topic.partitions.len());
         let added = added.map(|ids| CreatePartitionsAssignment::default().with_broker_ids(ids.clone()));
         let grown = CreatePartitionsTopic::default()

@@ -22,7 +22,7 @@ use crate::{
 
 /// Runs `kafka-broker-api-versions`. As in Kafka, it succeeds if the bootstrap server responds, because a
 /// broker's advertised address is often unreachable from inside its container.
-pub async fn show_api_versions(words: &[String]) -> CliResult {
+pub(crate) async fn show_api_versions(words: &[String]) -> CliResult {
     let cluster = connect(&parse(words, "")?).await?;
     let (brokers, request) = (cluster.brokers().await?, ApiVersionsRequest::default());
     let responses = join_all(brokers.iter().map(|broker| cluster.ask(broker.id, &request, 2))).await;
@@ -47,7 +47,7 @@ pub async fn show_api_versions(words: &[String]) -> CliResult {
 }
 
 /// Runs `kafka-cluster cluster-id`.
-pub async fn show_id(words: &[String]) -> CliResult {
+pub(crate) async fn show_id(words: &[String]) -> CliResult {
     let words: Vec<String> = words
         .iter()
         .map(|word| if word == "-b" { "--bootstrap-server".to_owned() } else { word.clone() })
@@ -101,7 +101,7 @@ async fn find_quorum(flags: &Flags) -> CliResult<Quorum> {
 }
 
 /// Runs `kafka-metadata-quorum describe --status`.
-pub async fn show_quorum(words: &[String]) -> CliResult {
+pub(crate) async fn show_quorum(words: &[String]) -> CliResult {
     let flags = parse(words, "status")?;
     if flags.others != ["describe"] {
         return Err("this image's script supports only the command describe --status".into());
@@ -117,7 +117,7 @@ pub async fn show_quorum(words: &[String]) -> CliResult {
 
 /// Runs `kafka-metadata-shell --snapshot FILE ls /brokers`, which scripts use to count brokers. Queries this
 /// container's broker.
-pub async fn list_broker_ids(words: &[String]) -> CliResult {
+pub(crate) async fn list_broker_ids(words: &[String]) -> CliResult {
     let flags = parse(words, "s= snapshot=")?;
     let command = flags.others.join(" ");
     if !["ls /brokers", "ls /image/cluster/brokers"].contains(&command.trim_end_matches('/')) {
@@ -131,7 +131,7 @@ pub async fn list_broker_ids(words: &[String]) -> CliResult {
 }
 
 /// Runs `kafka-log-dirs --describe`.
-pub async fn show_log_dirs(words: &[String]) -> CliResult {
+pub(crate) async fn show_log_dirs(words: &[String]) -> CliResult {
     let flags = parse(words, "describe topic-list=")?;
     flags.action(&["describe"])?;
     flags.required("bootstrap-server")?;
@@ -165,7 +165,7 @@ pub async fn show_log_dirs(words: &[String]) -> CliResult {
 }
 
 /// Runs `kafka-get-offsets`.
-pub async fn show_offsets(words: &[String]) -> CliResult {
+pub(crate) async fn show_offsets(words: &[String]) -> CliResult {
     let flags = parse(words, "topic= partitions= time= exclude-internal-topics")?;
     let place = match flags.value("time") {
         None | Some("-1" | "latest") => OffsetSpec::Latest,
@@ -193,7 +193,7 @@ pub async fn show_offsets(words: &[String]) -> CliResult {
 }
 
 /// Runs `cub kafka-ready -b HOST:PORT BROKERS SECONDS`.
-pub async fn wait_for_brokers(words: &[String]) -> CliResult {
+pub(crate) async fn wait_for_brokers(words: &[String]) -> CliResult {
     let long = |word: &String| match word.as_str() {
         "-b" | "--bootstrap_broker_list" | "--bootstrap-servers" => "--bootstrap-server".to_owned(),
         "-z" | "--zookeeper_connect" => "--zookeeper".to_owned(),

@@ -69,7 +69,7 @@ fn changes(flags: &Flags) -> CliResult<Changes> {
 }
 
 /// Runs the tool with these arguments.
-pub async fn run(words: &[String]) -> CliResult {
+pub(crate) async fn run(words: &[String]) -> CliResult {
     let flags = parse(words, OPTIONS)?;
     let (action, entities) = (flags.action(&["alter", "describe"])?, entities(&flags));
     let first = *entities.first().ok_or("At least one entity type must be specified")?;

@@ -29,7 +29,7 @@ const OPTIONS: &str = "topic= include= whitelist= from-beginning partition= offs
 type Records = SelectAll<LocalBoxStream<'static, Result<(String, Vec<Record>), Error>>>;
 
 /// Prints records until `--max-messages` or `--timeout-ms` is reached, or a signal arrives.
-pub async fn run(words: &[String]) -> CliResult {
+pub(crate) async fn run(words: &[String]) -> CliResult {
     let flags = parse(words, OPTIONS)?;
     flags.action(&["topic", "include", "whitelist"])?;
     let (mut signals, mut count) = (StopSignals::install()?, 0);

@@ -14,7 +14,7 @@ use crate::{
 };
 
 /// The bootstrap addresses for a tool.
-pub enum Bootstrap {
+pub(crate) enum Bootstrap {
     /// The address of the broker in this container. The tool uses it regardless of the address that the
     /// broker advertises.
     Own(String),
@@ -25,7 +25,7 @@ pub enum Bootstrap {
 /// Waits for this container's broker, or for brokers registered at `zookeeper`, such as
 /// `a:2181,b:2181/kafka`. The wait is needed because Testcontainers for Node runs a tool with `--zookeeper`
 /// to create a user before the broker starts.
-pub async fn find_by_zookeeper(zookeeper: &str, patience: Duration) -> CliResult<Bootstrap> {
+pub(crate) async fn find_by_zookeeper(zookeeper: &str, patience: Duration) -> CliResult<Bootstrap> {
     let search = async {
         loop {
             if let Ok(address) = control::send("address").await {
@@ -49,7 +49,7 @@ pub async fn find_by_zookeeper(zookeeper: &str, patience: Duration) -> CliResult
 
 /// Returns the addresses of the brokers registered in ZooKeeper, or the reason they are unusable. Returns
 /// `None` if there are no registrations.
-pub async fn listed_brokers(zookeeper: &str) -> Option<Result<String, &'static str>> {
+pub(crate) async fn listed_brokers(zookeeper: &str) -> Option<Result<String, &'static str>> {
     let (servers, chroot) = zookeeper.split_at(zookeeper.find('/').unwrap_or(zookeeper.len()));
     for server in list(servers) {
         match read_brokers(server, chroot.trim_end_matches('/')).await {
@@ -90,7 +90,7 @@ fn plaintext_addresses(nodes: &[String]) -> Result<String, &'static str> {
 }
 
 /// Waits until one of the controllers accepts connections.
-pub async fn wait_for_controller(controllers: &str, patience: Duration) -> CliResult {
+pub(crate) async fn wait_for_controller(controllers: &str, patience: Duration) -> CliResult {
     let search = async {
         loop {
             for address in list(controllers).filter_map(Address::parse) {

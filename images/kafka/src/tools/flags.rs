@@ -4,7 +4,7 @@
 use std::{collections::BTreeMap, str::FromStr};
 
 /// Parsed command-line arguments.
-pub struct Flags {
+pub(crate) struct Flags {
     /// Full option names and their values, in order. An option without a value has an empty string.
     given: Vec<(String, String)>,
     /// The positional arguments.
@@ -17,7 +17,7 @@ fn options(list: &str) -> impl Iterator<Item = (&str, &str)> {
 }
 
 /// Returns the `--help` text.
-pub fn usage(list: &str) -> String {
+pub(crate) fn usage(list: &str) -> String {
     let line =
         |(name, takes): (&str, &str)| format!("\n  --{name}{}", if takes.is_empty() { "" } else { " VALUE" });
     format!(
@@ -28,7 +28,7 @@ pub fn usage(list: &str) -> String {
 
 impl Flags {
     /// Parses arguments against an option list.
-    pub fn parse(words: &[String], list: &str) -> Result<Flags, String> {
+    pub(crate) fn parse(words: &[String], list: &str) -> Result<Flags, String> {
         let mut flags = Flags { given: Vec::new(), others: Vec::new() };
         let mut words = words.iter().peekable();
         while let Some(word) = words.next() {
@@ -57,32 +57,32 @@ impl Flags {
     }
 
     /// Returns all options and their values, in order.
-    pub fn all(&self) -> impl Iterator<Item = (&str, &str)> {
+    pub(crate) fn all(&self) -> impl Iterator<Item = (&str, &str)> {
         self.given.iter().map(|(name, value)| (name.as_str(), value.as_str()))
     }
 
     /// Returns the values of a repeatable option.
-    pub fn values(&self, name: &str) -> Vec<&str> {
+    pub(crate) fn values(&self, name: &str) -> Vec<&str> {
         self.all().filter(|(given, _)| *given == name).map(|(_, value)| value).collect()
     }
 
     /// Returns the last value of an option.
-    pub fn value(&self, name: &str) -> Option<&str> {
+    pub(crate) fn value(&self, name: &str) -> Option<&str> {
         self.values(name).pop()
     }
 
     /// Returns whether an option is present.
-    pub fn has(&self, name: &str) -> bool {
+    pub(crate) fn has(&self, name: &str) -> bool {
         self.value(name).is_some()
     }
 
     /// Returns the value of a required option.
-    pub fn required(&self, name: &str) -> Result<&str, String> {
+    pub(crate) fn required(&self, name: &str) -> Result<&str, String> {
         self.value(name).ok_or_else(|| format!("Missing required argument \"[{name}]\""))
     }
 
     /// Parses an option's value as a number.
-    pub fn number<T: FromStr>(&self, name: &str) -> Result<Option<T>, String> {
+    pub(crate) fn number<T: FromStr>(&self, name: &str) -> Result<Option<T>, String> {
         let read = |text: &str| {
             text.trim().parse().map_err(|_| format!("Cannot parse argument '{text}' of option {name}"))
         };
@@ -90,7 +90,7 @@ impl Flags {
     }
 
     /// Returns the `NAME=VALUE` pairs of a repeatable option.
-    pub fn pairs(&self, name: &str) -> Result<BTreeMap<String, String>, String> {
+    pub(crate) fn pairs(&self, name: &str) -> Result<BTreeMap<String, String>, String> {
         let pair =
             |text: &str| text.split_once('=').map(|(name, value)| (name.trim().to_owned(), value.to_owned()));
         self.values(name)
@@ -100,7 +100,7 @@ impl Flags {
     }
 
     /// Returns which of these options is present. Fails unless there is exactly one.
-    pub fn action<'a>(&self, actions: &[&'a str]) -> Result<&'a str, String> {
+    pub(crate) fn action<'a>(&self, actions: &[&'a str]) -> Result<&'a str, String> {
         let mut given = actions.iter().copied().filter(|action| self.has(action));
         let only = given.next().filter(|_| given.next().is_none());
         only.ok_or_else(|| format!("Command must include exactly one action: --{}", actions.join(", --")))
@@ -108,7 +108,7 @@ impl Flags {
 }
 
 /// Parses `a=1,b=[x,y]`. Commas inside brackets are part of the value.
-pub fn bracketed_pairs(text: &str) -> Result<Vec<(String, String)>, String> {
+pub(crate) fn bracketed_pairs(text: &str) -> Result<Vec<(String, String)>, String> {
     let mut depth = 0usize;
     let parts = text.split(|letter| {
         match letter {

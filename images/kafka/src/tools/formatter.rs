@@ -53,7 +53,7 @@ fn java_float(number: impl LowerExp + ToString) -> String {
 }
 
 /// Formats records for standard output.
-pub struct Formatter {
+pub(crate) struct Formatter {
     properties: BTreeMap<String, String>,
     /// The deserializers and their names, by field: `key`, `value` or `headers`.
     deserializers: BTreeMap<&'static str, (&'static str, Deserialize)>,
@@ -63,7 +63,10 @@ pub struct Formatter {
 impl Formatter {
     /// Creates the formatter for the class in `--formatter`. Fails for a formatter or deserializer that has
     /// no equivalent here, because the output would be wrong.
-    pub fn new(class: Option<&str>, properties: BTreeMap<String, String>) -> Result<Formatter, String> {
+    pub(crate) fn new(
+        class: Option<&str>,
+        properties: BTreeMap<String, String>,
+    ) -> Result<Formatter, String> {
         let name =
             class.map(|class| FORMATTER_PACKAGES.iter().find_map(|package| class.strip_prefix(package)));
         let prints_records = match name {
@@ -98,7 +101,7 @@ impl Formatter {
     }
 
     /// Returns a record's output. Fails if a deserializer rejects a field that is printed.
-    pub fn format(&self, record: &Record) -> Result<Vec<u8>, String> {
+    pub(crate) fn format(&self, record: &Record) -> Result<Vec<u8>, String> {
         let is_on = |name, default| self.property(name, default).trim_ascii().eq_ignore_ascii_case(b"true");
         if !self.prints_records {
             return Ok(Vec::new());

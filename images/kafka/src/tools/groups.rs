@@ -11,7 +11,7 @@ const OPTIONS: &str = "list describe delete reset-offsets group= all-groups topi
                        dry-run execute to-earliest to-latest to-offset= to-datetime= shift-by=";
 
 /// Runs the tool with these arguments.
-pub async fn run(words: &[String]) -> CliResult {
+pub(crate) async fn run(words: &[String]) -> CliResult {
     let flags = parse(words, OPTIONS)?;
     let action = flags.action(&["list", "describe", "delete", "reset-offsets"])?;
     let cluster = connect(&flags).await?;

@@ -21,7 +21,7 @@ const OPTIONS: &str = "topic= property= reader-property= producer-property= prod
 const LINES_AT_ONCE: usize = 4096;
 
 /// Writes each line of standard input as a record.
-pub async fn run(words: &[String]) -> CliResult {
+pub(crate) async fn run(words: &[String]) -> CliResult {
     let flags = parse(words, OPTIONS)?;
     let topic = flags.required("topic")?;
     let mut format = flags.pairs("property")?;

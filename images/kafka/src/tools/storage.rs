@@ -14,7 +14,7 @@ const OPTIONS: &str = "t= cluster-id= c= config= S= add-scram= g ignore-formatte
                        initial-controllers= r= release-version= f= feature=";
 
 /// Runs the tool with these arguments.
-pub fn run(words: &[String]) -> CliResult {
+pub(crate) fn run(words: &[String]) -> CliResult {
     let flags = Flags::parse(words, OPTIONS)?;
     match flags.others.first().map(String::as_str) {
         Some("random-uuid") => {

@@ -22,7 +22,7 @@ const PARTITION_FILTERS: [(&str, PartitionFilter); 4] = [
 ];
 
 /// Runs the tool with these arguments.
-pub async fn run(words: &[String]) -> CliResult {
+pub(crate) async fn run(words: &[String]) -> CliResult {
     let flags = parse(words, OPTIONS)?;
     let action = flags.action(&["list", "describe", "create", "alter", "delete"])?;
     let named = if ["list", "describe"].contains(&action) {

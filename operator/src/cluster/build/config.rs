@@ -12,14 +12,14 @@ use crate::cluster::rollout_record::RECORD;
 use crate::cluster::validate::ResolvedCluster;
 
 /// The ConfigMap key, which is also the file name in the pod.
-pub const FILE: &str = "broker.properties";
+pub(crate) const FILE: &str = "broker.properties";
 
 /// Builds the ConfigMap that brokers read at startup. Running brokers get dynamic config changes by watching
 /// the KafkaCluster instead.
 ///
 /// # Errors
 /// Fails if the rollout record, which is stored in an annotation of the ConfigMap, cannot be serialized.
-pub fn config_map(cluster: &ResolvedCluster) -> Result<ConfigMap, serde_json::Error> {
+pub(crate) fn config_map(cluster: &ResolvedCluster) -> Result<ConfigMap, serde_json::Error> {
     let mut metadata = metadata(cluster, names::config_map(&cluster.name));
     metadata
         .annotations
@@ -30,7 +30,7 @@ pub fn config_map(cluster: &ResolvedCluster) -> Result<ConfigMap, serde_json::Er
 }
 
 /// Builds the ConfigMap with the CA certificates that clients use to verify the brokers.
-pub fn ca_config_map(cluster: &ResolvedCluster, certificates: &str) -> ConfigMap {
+pub(crate) fn ca_config_map(cluster: &ResolvedCluster, certificates: &str) -> ConfigMap {
     ConfigMap {
         metadata: metadata(cluster, names::ca_config_map(&cluster.name)),
         data: Some(BTreeMap::from([("ca.crt".to_owned(), certificates.to_owned())])),
@@ -40,7 +40,7 @@ pub fn ca_config_map(cluster: &ResolvedCluster, certificates: &str) -> ConfigMap
 
 /// Returns the lines of [`properties`] that require a restart. Only a change to these lines causes a rolling
 /// restart.
-pub fn restart_settings(properties: &str) -> String {
+pub(crate) fn restart_settings(properties: &str) -> String {
     let lines = properties.split_inclusive('\n');
     lines.filter(|line| line.split_once('=').is_some_and(|(name, _)| needs_restart(name))).collect()
 }
@@ -53,7 +53,7 @@ fn needs_restart(name: &str) -> bool {
 }
 
 /// Formats a config as a Java properties file.
-pub fn properties(all: &Config) -> String {
+pub(crate) fn properties(all: &Config) -> String {
     let mut text = String::new();
     for (name, value) in all {
         // Writing to a String cannot fail.

@@ -17,10 +17,10 @@ use crate::cluster::listeners::{PodLocation, ResolvedListeners};
 use crate::cluster::validate::ResolvedCluster;
 use crate::state::SERVICE_NAME_LABEL;
 
-pub use crate::state::broker_port;
+pub(crate) use crate::state::broker_port;
 
 /// Name of the port that routes to any broker.
-pub const BOOTSTRAP_PORT: &str = "tcp-bootstrap";
+pub(crate) const BOOTSTRAP_PORT: &str = "tcp-bootstrap";
 /// EndpointSlice label that names its controller.
 const SLICE_MANAGED_BY: &str = "endpointslice.kubernetes.io/managed-by";
 /// Annotation of an EndpointSlice that is taking over from another one. Its removal rewrites the slice.
@@ -29,21 +29,25 @@ const MIGRATING: &str = "milena.dev/migrating";
 /// Returns whether each broker needs its own Service. A load balancer checks per Service which nodes have a
 /// pod. With `externalTrafficPolicy: Local`, a shared Service would send one broker's clients to another
 /// broker's node.
-pub fn has_service_for_each_broker(listener: &Listener) -> bool {
+pub(crate) fn has_service_for_each_broker(listener: &Listener) -> bool {
     let policy =
         listener.configuration.as_ref().and_then(|options| options.external_traffic_policy.as_deref());
     listener.kind == ListenerType::LoadBalancer && policy == Some("Local")
 }
 
 /// Returns the name of the Service through which a listener's external clients reach `broker`.
-pub fn service_of_broker(cluster: &ResolvedCluster, listener: &Listener, broker: i32) -> String {
+pub(crate) fn service_of_broker(cluster: &ResolvedCluster, listener: &Listener, broker: i32) -> String {
     let shared = names::external_service(&cluster.name, &listener.name);
     if has_service_for_each_broker(listener) { format!("{shared}-{broker}") } else { shared }
 }
 
 /// Builds the Services of an external listener. If possible, all brokers share one Service and therefore one
 /// load balancer. That Service has the listener's port for bootstrapping, followed by one port per broker.
-pub fn services(cluster: &ResolvedCluster, listener: &Listener, served: &ResolvedListeners) -> Vec<Service> {
+pub(crate) fn services(
+    cluster: &ResolvedCluster,
+    listener: &Listener,
+    served: &ResolvedListeners,
+) -> Vec<Service> {
     let options = listener.configuration.clone().unwrap_or_default();
     let bootstrap = options.bootstrap.clone().unwrap_or_default();
     let port = |name: &str, after: i32, node_port: Option<u16>| ServicePort {
@@ -99,7 +103,7 @@ pub fn services(cluster: &ResolvedCluster, listener: &Listener, served: &Resolve
 ///
 /// Each pod is in only one slice per IP family, because Cilium 1.18 keeps the ports of only the last slice that
 /// has an address.
-pub fn endpoint_slices(
+pub(crate) fn endpoint_slices(
     cluster: &ResolvedCluster,
     listener: &Listener,
     served: &ResolvedListeners,
@@ -131,7 +135,7 @@ pub fn endpoint_slices(
 }
 
 /// Returns whether a live EndpointSlice is shared although its listener needs one per pod, or the reverse.
-pub fn is_superseded_slice(cluster: &ResolvedCluster, slice: &DynamicObject) -> bool {
+pub(crate) fn is_superseded_slice(cluster: &ResolvedCluster, slice: &DynamicObject) -> bool {
     cluster.external_listeners().any(|listener| {
         let service = names::external_service(&cluster.name, &listener.name);
         let is_shared = slice.name_any().starts_with(&format!("{service}-bootstrap"));

@@ -18,7 +18,7 @@ const POD_NAME: &str = "statefulset.kubernetes.io/pod-name";
 
 /// Builds the headless Service that gives each pod a DNS name. It includes unready pods, which brokers and
 /// clients must still reach, but no terminating or withdrawn pods.
-pub fn headless_service(cluster: &ResolvedCluster) -> Service {
+pub(crate) fn headless_service(cluster: &ResolvedCluster) -> Service {
     Service {
         metadata: metadata(cluster, names::headless_service(&cluster.name)),
         spec: Some(ServiceSpec {
@@ -35,7 +35,7 @@ pub fn headless_service(cluster: &ResolvedCluster) -> Service {
 
 /// Builds the Service for bootstrapping clients and for the web console. It routes to any ready pod. If
 /// sidecars leave no pod ready, it routes to all pods instead of none.
-pub fn bootstrap_service(cluster: &ResolvedCluster) -> Service {
+pub(crate) fn bootstrap_service(cluster: &ResolvedCluster) -> Service {
     Service {
         metadata: metadata(cluster, names::bootstrap_service(&cluster.name)),
         spec: Some(ServiceSpec {
@@ -52,7 +52,7 @@ pub fn bootstrap_service(cluster: &ResolvedCluster) -> Service {
 /// Builds the Service that gives one broker a stable address. A re-created pod gets a new IP address, and a
 /// client that still uses the old address waits for minutes. The Service also routes to an unready pod, so
 /// that connections are refused immediately until the broker listens, and accepted as soon as it does.
-pub fn broker_service(cluster: &ResolvedCluster, broker: i32, pod: &str) -> Service {
+pub(crate) fn broker_service(cluster: &ResolvedCluster, broker: i32, pod: &str) -> Service {
     Service {
         metadata: metadata(cluster, names::broker_service(&cluster.name, broker)),
         spec: Some(ServiceSpec {
@@ -68,7 +68,7 @@ pub fn broker_service(cluster: &ResolvedCluster, broker: i32, pod: &str) -> Serv
 
 /// Builds the Service for legacy tools that need ZooKeeper, which brokers emulate. It routes only to the
 /// first broker, because the znodes that clients create are kept in one broker's memory.
-pub fn zookeeper_service(cluster: &ResolvedCluster, requested: &ZooKeeper) -> Service {
+pub(crate) fn zookeeper_service(cluster: &ResolvedCluster, requested: &ZooKeeper) -> Service {
     let first = cluster.pools.pods.values().next().cloned().unwrap_or_else(|| names::pod(&cluster.name, 0));
     Service {
         metadata: metadata(cluster, names::zookeeper_service(&cluster.name)),
@@ -89,7 +89,7 @@ pub fn zookeeper_service(cluster: &ResolvedCluster, requested: &ZooKeeper) -> Se
 /// Builds the PodDisruptionBudget. It allows one eviction at a time, or none if evicting a ready broker would
 /// leave a partition with too few in-sync replicas. Unready pods are exempt from the budget only while the
 /// partitions need none of them.
-pub fn disruption_budget(cluster: &ResolvedCluster, evictable: Evictable) -> PodDisruptionBudget {
+pub(crate) fn disruption_budget(cluster: &ResolvedCluster, evictable: Evictable) -> PodDisruptionBudget {
     let (at_once, unready) = match evictable {
         Evictable::Any => (1, "IfHealthyBudget"),
         Evictable::Unready => (0, "AlwaysAllow"),
@@ -116,7 +116,7 @@ fn reachable_selector(cluster: &str) -> BTreeMap<String, String> {
 }
 
 /// Returns a selector for one pod, unless it is terminating or withdrawn.
-pub fn pod_selector(cluster: &ResolvedCluster, name: &str) -> BTreeMap<String, String> {
+pub(crate) fn pod_selector(cluster: &ResolvedCluster, name: &str) -> BTreeMap<String, String> {
     let mut pod = reachable_selector(&cluster.name);
     pod.insert(POD_NAME.to_owned(), name.to_owned());
     pod
@@ -124,7 +124,7 @@ pub fn pod_selector(cluster: &ResolvedCluster, name: &str) -> BTreeMap<String, S
 
 /// Returns a Service spec with the IP families of the first listener that sets them. The default is the
 /// cluster's primary family.
-pub fn spec_with_ip_families<'a>(listeners: impl Iterator<Item = &'a Listener>) -> ServiceSpec {
+pub(crate) fn spec_with_ip_families<'a>(listeners: impl Iterator<Item = &'a Listener>) -> ServiceSpec {
     let mut all = listeners.filter_map(|listener| listener.configuration.as_ref());
     let options = all.find(|options| options.ip_family_policy.is_some() || !options.ip_families.is_empty());
     ServiceSpec {
@@ -158,7 +158,7 @@ fn client_ports(cluster: &ResolvedCluster) -> impl Iterator<Item = ServicePort> 
 }
 
 /// Returns a Service port for a listener. The name prefix tells service meshes the protocol.
-pub fn listener_port(name: &str, number: u16, target: u16) -> ServicePort {
+pub(crate) fn listener_port(name: &str, number: u16, target: u16) -> ServicePort {
     ServicePort {
         target_port: Some(IntOrString::Int(i32::from(target))),
         ..port(&format!("tcp-{name}"), number)

@@ -26,7 +26,7 @@ use crate::cluster::template_revisions::{
 use crate::cluster::validate::ResolvedCluster;
 
 /// Pod annotation that records the image the pod was created with.
-pub const IMAGE: &str = "milena.dev/image";
+pub(crate) const IMAGE: &str = "milena.dev/image";
 /// Prefix of the images that users build and load onto their nodes. It is not a registry of this project, so
 /// a pull could run somebody else's code. The chart has the same rule for the operator's image.
 const LOCAL_IMAGE_PREFIX: &str = "milena.dev/";
@@ -36,7 +36,7 @@ const REQUESTS: [(&str, &str); 2] = [("cpu", "100m"), ("memory", "128Mi")];
 /// `data-2` and so on.
 const DATA: &str = "data";
 const DATA_DIR: &str = "/var/lib/milena";
-pub const CONFIG: &str = "config";
+pub(crate) const CONFIG: &str = "config";
 const CONFIG_DIR: &str = "/etc/milena";
 /// Unix user id of the broker process, chosen not to collide with other users.
 const USER: i64 = 65532;
@@ -44,7 +44,7 @@ const USER: i64 = 65532;
 const TERMINATION_GRACE_SECONDS: i64 = 120;
 
 /// A volume that holds a log directory.
-pub struct LogVolume {
+pub(crate) struct LogVolume {
     /// Name of the volume and of its claim template.
     pub name: String,
     /// Mount path.
@@ -53,7 +53,7 @@ pub struct LogVolume {
 
 /// Returns the volumes for a broker's log directories. The first volume's name does not depend on the number
 /// of volumes.
-pub fn volumes(pool: &Pool) -> impl Iterator<Item = LogVolume> {
+pub(crate) fn volumes(pool: &Pool) -> impl Iterator<Item = LogVolume> {
     (0..pool.storage.volumes).map(|number| match number {
         0 => LogVolume { name: DATA.to_owned(), path: DATA_DIR.to_owned() },
         _ => LogVolume { name: format!("{DATA}-{number}"), path: format!("{DATA_DIR}-{number}") },
@@ -61,7 +61,7 @@ pub fn volumes(pool: &Pool) -> impl Iterator<Item = LogVolume> {
 }
 
 /// Returns whether this is the name of a log volume.
-pub fn is_log_volume(name: &str) -> bool {
+pub(crate) fn is_log_volume(name: &str) -> bool {
     let is_number = |text: &str| text.parse::<u8>().is_ok();
     name.strip_prefix(DATA)
         .is_some_and(|rest| rest.is_empty() || rest.strip_prefix('-').is_some_and(is_number))
@@ -72,7 +72,7 @@ pub fn is_log_volume(name: &str) -> bool {
 ///
 /// # Errors
 /// Fails if the template cannot be serialized.
-pub fn template(
+pub(crate) fn template(
     cluster: &ResolvedCluster,
     pool: &Pool,
     basis: &TemplateInputs,
@@ -310,7 +310,7 @@ fn anti_affinity(cluster: &str) -> Affinity {
 
 /// Topology keys for zones and nodes.
 const ZONE: &str = "topology.kubernetes.io/zone";
-pub const NODE: &str = "kubernetes.io/hostname";
+pub(crate) const NODE: &str = "kubernetes.io/hostname";
 
 /// Returns a best-effort spread constraint for a topology key.
 fn spread_constraint(locations: &str, cluster: &str) -> TopologySpreadConstraint {

@@ -22,7 +22,7 @@ const RESERVED_VARIABLES: [&str; 8] = [
 ///
 /// # Errors
 /// A message with the field and the name.
-pub fn check_additions(options: &PodOptions) -> Result<(), String> {
+pub(crate) fn check_additions(options: &PodOptions) -> Result<(), String> {
     type IsTaken = fn(&str) -> bool;
     let lists: [(&str, &[PodPart], IsTaken); 4] = [
         ("env", &options.env, |name| RESERVED_VARIABLES.contains(&name)),
@@ -47,7 +47,7 @@ pub fn check_additions(options: &PodOptions) -> Result<(), String> {
 }
 
 /// Merges the user's additions from `spec.pod` into the operator's pod template.
-pub fn add(template: &mut Value, options: &PodOptions) {
+pub(crate) fn add(template: &mut Value, options: &PodOptions) {
     const BROKER: &str = "/spec/containers/0";
     if let Some(Value::Array(own)) = template.pointer_mut("/spec/containers/0/env") {
         own.retain(|one| options.env.iter().all(|given| name_of(&given.0) != name_of(one)));
@@ -80,7 +80,7 @@ pub fn add(template: &mut Value, options: &PodOptions) {
 
 /// Returns whether `spec.pod` has an empty `securityContext: {}`, which means that the Kubernetes platform,
 /// not the operator, chooses the pod's user and group IDs.
-pub fn leaves_user_to_platform(options: &PodOptions) -> bool {
+pub(crate) fn leaves_user_to_platform(options: &PodOptions) -> bool {
     options.security_context.as_ref().is_some_and(|given| given.0 == json!({}))
 }
 

@@ -9,9 +9,9 @@ use super::metadata;
 use crate::cluster::object_storage;
 use crate::cluster::validate::ResolvedCluster;
 
-pub use crate::api::account_name;
+pub(crate) use crate::api::account_name;
 
-pub fn service_account(cluster: &ResolvedCluster) -> ServiceAccount {
+pub(crate) fn service_account(cluster: &ResolvedCluster) -> ServiceAccount {
     let mut metadata = metadata(cluster, account_name(&cluster.name));
     metadata.annotations = Some(object_storage::identity(&cluster.spec)).filter(|all| !all.is_empty());
     ServiceAccount { metadata, ..ServiceAccount::default() }
@@ -26,7 +26,7 @@ pub fn service_account(cluster: &ResolvedCluster) -> ServiceAccount {
 /// tools create, and create access reviews. With KafkaMirrors, they need those same permissions to read the
 /// mirrors' state and to copy the source cluster's ACLs. They also patch a KafkaMirror when Kafka's tools
 /// request a cutover.
-pub fn role(cluster: &ResolvedCluster) -> Role {
+pub(crate) fn role(cluster: &ResolvedCluster) -> Role {
     let mut role = role_without_users(cluster);
     if cluster.has_connects {
         role.rules.get_or_insert_default().extend(console_rules(cluster));
@@ -54,7 +54,7 @@ pub fn role(cluster: &ResolvedCluster) -> Role {
 /// Builds the brokers' Role for a cluster with only anonymous clients. It is also the fallback if the
 /// operator cannot grant the full Role, because the operator itself lacks the permissions that authentication
 /// and authorization need.
-pub fn role_without_users(cluster: &ResolvedCluster) -> Role {
+pub(crate) fn role_without_users(cluster: &ResolvedCluster) -> Role {
     let own_leases = cluster.brokers().map(|broker| names::lease(&cluster.name, broker)).collect();
     let leases = "coordination.k8s.io";
     let its_cluster = |verbs: &[&str]| PolicyRule {
@@ -72,7 +72,7 @@ pub fn role_without_users(cluster: &ResolvedCluster) -> Role {
     Role { metadata: metadata(cluster, account_name(&cluster.name)), rules: Some(rules) }
 }
 
-pub fn role_binding(cluster: &ResolvedCluster) -> RoleBinding {
+pub(crate) fn role_binding(cluster: &ResolvedCluster) -> RoleBinding {
     let name = account_name(&cluster.name);
     RoleBinding {
         metadata: metadata(cluster, name.clone()),
@@ -109,7 +109,7 @@ fn console_rules(cluster: &ResolvedCluster) -> [PolicyRule; 2] {
 }
 
 /// Returns whether an existing Role has a rule for KafkaConnectors.
-pub fn grants_connectors(role: &DynamicObject) -> bool {
+pub(crate) fn grants_connectors(role: &DynamicObject) -> bool {
     let mut rules = role.data.get("rules").and_then(|rules| rules.as_array()).into_iter().flatten();
     rules.any(|rule| rule.pointer("/resources/0").is_some_and(|resource| resource == "kafkaconnectors"))
 }

@@ -25,7 +25,7 @@ const MIN_READY_SECONDS: i32 = 3;
 /// partitions can tolerate.
 ///
 /// The pod template is left empty, because parts of it are untyped JSON.
-pub fn stateful_set(cluster: &ResolvedCluster, pool: &Pool) -> StatefulSet {
+pub(crate) fn stateful_set(cluster: &ResolvedCluster, pool: &Pool) -> StatefulSet {
     let mut metadata = metadata(cluster, pool.set.clone());
     metadata.labels.get_or_insert_default().extend(pool_label(pool));
     StatefulSet {

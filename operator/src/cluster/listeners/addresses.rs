@@ -13,7 +13,7 @@ const NODE_ADDRESS_TYPES: [&str; 5] = ["ExternalDNS", "ExternalIP", "InternalDNS
 
 /// An address whose parts may not be known yet.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct PartialAddress {
+pub(crate) struct PartialAddress {
     /// Host name or IP address.
     pub host: Option<String>,
     /// Port.
@@ -22,7 +22,7 @@ pub struct PartialAddress {
 
 /// The external addresses of a listener.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ExternalAddresses {
+pub(crate) struct ExternalAddresses {
     /// Bootstrap addresses.
     pub bootstrap: Vec<PartialAddress>,
     /// Address of each broker.
@@ -33,7 +33,7 @@ pub struct ExternalAddresses {
 
 /// Returns the addresses of a load balancer listener. A broker's address comes from its own Service if
 /// `of_broker` returns one, and otherwise from the broker's port on the `bootstrap` Service.
-pub fn of_load_balancer(
+pub(crate) fn of_load_balancer(
     cluster: &ResolvedCluster,
     bootstrap: Option<&Service>,
     of_broker: impl Fn(i32) -> Option<Service>,
@@ -55,7 +55,7 @@ pub fn of_load_balancer(
 
 /// Returns the addresses of a NodePort listener. Clients are sent to each broker's own node, whose address is
 /// in `hosts`.
-pub fn of_node_ports(
+pub(crate) fn of_node_ports(
     cluster: &ResolvedCluster,
     service: Option<&Service>,
     hosts: &BTreeMap<i32, String>,
@@ -85,7 +85,7 @@ fn port_of(service: Option<&Service>, name: &str, on_nodes: bool) -> Option<u16>
 }
 
 /// Returns the node address that external clients are most likely to reach.
-pub fn of_node(node: &Node) -> Option<String> {
+pub(crate) fn of_node(node: &Node) -> Option<String> {
     let addresses: Vec<_> = node.status.iter().flat_map(|status| status.addresses.iter().flatten()).collect();
     let of_kind =
         |kind: &&str| addresses.iter().find(|address| address.type_ == **kind && !address.address.is_empty());

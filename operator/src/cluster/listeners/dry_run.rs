@@ -22,7 +22,7 @@ use crate::error::Error;
 use crate::secrets::{Component, Secrets};
 
 /// Returns the reasons to refuse the listeners of `cluster`.
-pub async fn run(
+pub(crate) async fn run(
     context: &Context,
     accepted: &KafkaClusterSpec,
     cluster: &ResolvedCluster,
@@ -39,7 +39,7 @@ pub async fn run(
 
 /// Checks the existing listeners whose certificate or authentication changes. A new listener has no clients to
 /// lose, so it may wait for its Secret.
-pub async fn check_security(
+pub(crate) async fn check_security(
     context: &Context,
     accepted: &KafkaClusterSpec,
     cluster: &ResolvedCluster,

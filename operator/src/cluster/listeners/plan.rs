@@ -22,10 +22,10 @@ const MAX_NAMED_BROKERS: usize = 200;
 /// Seconds before a user-provided certificate expires at which the operator starts to warn.
 const EXPIRY_WARNING_SECONDS: i64 = 10 * 24 * 3600;
 /// The comment between the cluster's CAs and the other CAs that a listener accepts client certificates from.
-pub const OTHER_CAS: &str = "# tlsTrustedCertificates\n";
+pub(crate) const OTHER_CAS: &str = "# tlsTrustedCertificates\n";
 
 /// The inputs for computing the listener config that brokers serve.
-pub struct PlanInputs<'a> {
+pub(crate) struct PlanInputs<'a> {
     /// The cluster CA.
     pub authority: Option<&'a Authority>,
     /// Why there is no usable CA.
@@ -44,7 +44,7 @@ pub struct PlanInputs<'a> {
 
 /// The computed listener config, with its status entries and problems.
 #[derive(Clone, Debug, Default)]
-pub struct Plan {
+pub(crate) struct Plan {
     /// The listener config for brokers.
     pub served: ServedListeners,
     /// The entries of `status.listeners`.
@@ -59,7 +59,7 @@ pub struct Plan {
 
 /// A problem with a listener.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ListenerProblem {
+pub(crate) struct ListenerProblem {
     /// Condition reason.
     pub reason: Reason,
     /// A description of the problem and how to fix it.
@@ -77,7 +77,7 @@ impl ListenerProblem {
     }
 
     /// Returns the message, followed by the effect.
-    pub fn describe(&self) -> String {
+    pub(crate) fn describe(&self) -> String {
         match self.effect {
             Some(effect) => format!("{}; until this is fixed, {effect}", self.message),
             None => self.message.clone(),
@@ -94,7 +94,7 @@ struct CertificateChain {
 }
 
 /// Returns the names of the Secrets that a listener reads certificates from.
-pub fn secrets_of(listener: &Listener) -> Vec<&str> {
+pub(crate) fn secrets_of(listener: &Listener) -> Vec<&str> {
     let own = user_certificate(listener).map(|own| own.secret_name.as_str());
     let trusted = listener.authentication.iter().flat_map(|how| &how.tls_trusted_certificates);
     own.into_iter().chain(trusted.map(|one| one.secret_name.as_str())).collect()
@@ -106,7 +106,7 @@ fn user_certificate(listener: &Listener) -> Option<&CertificateAndKeySecret> {
 
 /// Computes the config of all listeners. If part of a listener's new config is invalid, the previous value of
 /// that part is kept.
-pub fn plan(cluster: &ResolvedCluster, inputs: &PlanInputs<'_>) -> Plan {
+pub(crate) fn plan(cluster: &ResolvedCluster, inputs: &PlanInputs<'_>) -> Plan {
     let mut plan = Plan { renewal: i64::MAX, ..Plan::default() };
     if let Some(message) = cluster.without_zookeeper.clone() {
         plan.problems.push(ListenerProblem::warning(Reason::ZooKeeperNotServed, message));

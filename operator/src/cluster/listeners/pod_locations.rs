@@ -21,7 +21,7 @@ const NODE_ADDRESS_TTL: Duration = Duration::from_secs(600);
 
 /// A broker pod that clients can be routed to.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PodLocation {
+pub(crate) struct PodLocation {
     /// Broker id.
     pub broker: i32,
     /// Name of the pod.
@@ -41,7 +41,7 @@ pub struct PodLocation {
 }
 
 /// Lists the brokers' pods, bypassing the cache because clients are routed by the result.
-pub async fn find(context: &Context, cluster: &ResolvedCluster) -> Result<Vec<PodLocation>, Error> {
+pub(crate) async fn find(context: &Context, cluster: &ResolvedCluster) -> Result<Vec<PodLocation>, Error> {
     let pods = stateful_sets::list_pods(context, &cluster.namespace, &cluster.name).await?;
     let mut locations: Vec<PodLocation> = pods.iter().filter_map(|pod| read(&cluster.name, pod)).collect();
     locations.sort_by_key(|location| location.broker);
@@ -72,11 +72,15 @@ fn read(cluster: &str, pod: &Pod) -> Option<PodLocation> {
 
 /// A cache of node addresses.
 #[derive(Default)]
-pub struct NodeAddressCache(BTreeMap<String, (Instant, Option<String>)>);
+pub(crate) struct NodeAddressCache(BTreeMap<String, (Instant, Option<String>)>);
 
 impl NodeAddressCache {
     /// Returns the address of each broker's node, if known.
-    pub async fn hosts(&mut self, context: &Context, locations: &[PodLocation]) -> BTreeMap<i32, String> {
+    pub(crate) async fn hosts(
+        &mut self,
+        context: &Context,
+        locations: &[PodLocation],
+    ) -> BTreeMap<i32, String> {
         let api: Api<Node> = Api::all(context.client.clone());
         self.0.retain(|name, (read, _)| {
             read.elapsed() < NODE_ADDRESS_TTL && locations.iter().any(|location| location.node == *name)

@@ -51,7 +51,7 @@ const KINDS: [RouteKind; 2] = [
 
 /// Reconciles the routes of one cluster.
 #[derive(Default)]
-pub struct RouteSync {
+pub(crate) struct RouteSync {
     /// The kinds of which routes may exist, even if the spec no longer asks for them.
     kinds_in_use: BTreeSet<&'static str>,
 }
@@ -59,7 +59,7 @@ pub struct RouteSync {
 impl RouteSync {
     /// Returns the addresses and routes by listener name. Failures are reported in the routes' status, so that an
     /// unavailable route API does not block the rest of the reconcile.
-    pub async fn run(
+    pub(crate) async fn run(
         &mut self,
         context: &Context,
         observed: &Observed,

@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use crate::cluster::{build, validate::ResolvedCluster};
 
 /// One route that a listener needs.
-pub struct Route<'a> {
+pub(crate) struct Route<'a> {
     pub listener: &'a Listener,
     /// The broker that the route leads to, or `None` for the bootstrap route.
     pub broker: Option<i32>,
@@ -24,7 +24,7 @@ pub struct Route<'a> {
 }
 
 /// Returns a listener's bootstrap route, followed by one route for each broker in `pods`.
-pub fn routes_of<'a>(listener: &'a Listener, pods: &BTreeMap<i32, String>) -> Vec<Route<'a>> {
+pub(crate) fn routes_of<'a>(listener: &'a Listener, pods: &BTreeMap<i32, String>) -> Vec<Route<'a>> {
     let options = listener.configuration.clone().unwrap_or_default();
     let brokers = pods.iter().map(|(id, pod)| {
         let explicit =
@@ -43,7 +43,7 @@ pub fn routes_of<'a>(listener: &'a Listener, pods: &BTreeMap<i32, String>) -> Ve
 }
 
 /// Checks that every route has a valid host name of its own, and that TLSRoutes have a Gateway.
-pub fn check_routes(spec: &KafkaClusterSpec, pods: &BTreeMap<i32, String>) -> Result<(), String> {
+pub(crate) fn check_routes(spec: &KafkaClusterSpec, pods: &BTreeMap<i32, String>) -> Result<(), String> {
     let mut addresses = BTreeSet::new();
     for listener in spec.listeners.iter().flatten().filter(|listener| listener.kind.is_routed()) {
         let invalid =
@@ -85,18 +85,18 @@ fn is_host_name(host: &str) -> bool {
 
 impl Route<'_> {
     /// Returns the name of the route's object.
-    pub fn name(&self, cluster: &str) -> String {
+    pub(crate) fn name(&self, cluster: &str) -> String {
         let suffix = self.broker.map_or_else(|| "bootstrap".to_owned(), |id| id.to_string());
         format!("{cluster}-{}-{suffix}", self.listener.name)
     }
 
     /// Returns the port at which clients reach the gateway or router.
-    pub fn port(&self) -> u16 {
+    pub(crate) fn port(&self) -> u16 {
         self.listener.configuration.as_ref().and_then(|options| options.advertised_port).unwrap_or(443)
     }
 
     /// Builds the TLSRoute or Route.
-    pub fn build(&self, cluster: &ResolvedCluster, resource: &ApiResource) -> DynamicObject {
+    pub(crate) fn build(&self, cluster: &ResolvedCluster, resource: &ApiResource) -> DynamicObject {
         let options = self.listener.configuration.clone().unwrap_or_default();
         let service = match self.broker {
             Some(id) => names::broker_service(&cluster.name, id),
@@ -129,7 +129,7 @@ impl Route<'_> {
     }
 
     /// Returns the reason if a Gateway, or a router that selects the route, has not accepted its current spec.
-    pub fn check_accepted(&self, live: &DynamicObject) -> Result<(), String> {
+    pub(crate) fn check_accepted(&self, live: &DynamicObject) -> Result<(), String> {
         let (path, accepted, expected, pending) = match self.listener.kind {
             ListenerType::TlsRoute => (
                 "/status/parents",

@@ -11,11 +11,11 @@ use crate::cluster::validate::ResolvedCluster;
 use crate::cluster::{Observed, build};
 
 /// Time between the deletion and the rewrite. Cilium merges changes that arrive close together.
-pub const REWRITE_DELAY: Duration = Duration::from_secs(2);
+pub(crate) const REWRITE_DELAY: Duration = Duration::from_secs(2);
 
 /// The progress of replacing a cluster's EndpointSlices.
 #[derive(Clone, Copy, Default)]
-pub enum SliceMigration {
+pub(crate) enum SliceMigration {
     #[default]
     Done,
     Deleting,
@@ -24,7 +24,7 @@ pub enum SliceMigration {
 
 impl SliceMigration {
     /// Updates the progress, and returns whether the slices need the annotation.
-    pub fn advance(&mut self, cluster: &ResolvedCluster, observed: &Observed) -> bool {
+    pub(crate) fn advance(&mut self, cluster: &ResolvedCluster, observed: &Observed) -> bool {
         let mut slices = observed.owned.iter().filter(|((kind, _), _)| kind == "endpointslices");
         *self = match *self {
             _ if slices.any(|(_, slice)| build::is_superseded_slice(cluster, slice)) => Self::Deleting,

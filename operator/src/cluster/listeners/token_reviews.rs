@@ -23,7 +23,7 @@ const PREFIX: &str = "milena:";
 
 /// The state of the ClusterRoleBinding that lets brokers create TokenReviews, as far as this process knows.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub enum BindingState {
+pub(crate) enum BindingState {
     /// The operator has not checked yet whether the ClusterRoleBinding exists.
     #[default]
     Unknown,
@@ -39,7 +39,7 @@ fn name_of(namespace: &str, cluster: &str) -> String {
 }
 
 /// Grants the brokers permission to create TokenReviews if they need it, and revokes it otherwise.
-pub async fn bind(
+pub(crate) async fn bind(
     context: &Context,
     cluster: &ResolvedCluster,
     saved: &mut BindingState,
@@ -98,7 +98,7 @@ fn binding(cluster: &ResolvedCluster) -> ClusterRoleBinding {
 }
 
 /// Revokes the brokers' permission to create TokenReviews. Failures are retried in the next reconcile.
-pub async fn unbind(context: &Context, namespace: &str, cluster: &str, saved: &mut BindingState) {
+pub(crate) async fn unbind(context: &Context, namespace: &str, cluster: &str, saved: &mut BindingState) {
     if *saved == BindingState::Absent || context.may_write().is_err() {
         return;
     }
@@ -140,7 +140,7 @@ async fn revoke(api: &Api<ClusterRoleBinding>, binding: &ClusterRoleBinding) -> 
 
 /// Revokes the bindings of KafkaClusters that were deleted while no operator was running. Cluster-scoped
 /// objects are not garbage collected with them.
-pub async fn revoke_orphaned_bindings(context: Context) {
+pub(crate) async fn revoke_orphaned_bindings(context: Context) {
     if !context.wait_until_active().await {
         return;
     }

@@ -15,11 +15,11 @@ use crate::api::ZONE_LABEL;
 const MAX_ANNOTATION_BYTES: usize = 128 * 1024;
 
 /// Nodes that have a zone, by name.
-pub type Nodes = BTreeMap<String, ZonedNode>;
+pub(crate) type Nodes = BTreeMap<String, ZonedNode>;
 
 /// The zone and addresses of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ZonedNode {
+pub(crate) struct ZonedNode {
     zone: String,
     pod_ranges: BTreeSet<AddressRange>,
     /// The node's own addresses, used by host-network pods and for masqueraded traffic.
@@ -28,7 +28,7 @@ pub struct ZonedNode {
 
 impl ZonedNode {
     /// Reads a Node, skipping values that cannot be parsed.
-    pub fn of(node: &Node) -> Self {
+    pub(crate) fn of(node: &Node) -> Self {
         let pod_ranges =
             node.spec.iter().flat_map(|spec| spec.pod_cidrs.iter().flatten().chain(&spec.pod_cidr));
         let addresses = node.status.iter().flat_map(|status| status.addresses.iter().flatten());
@@ -46,7 +46,7 @@ impl ZonedNode {
 
 /// Returns whether `pods` got their addresses from their nodes' pod CIDRs, or None if that cannot be
 /// determined. Calico and Cilium may assign addresses that ignore the pod CIDRs.
-pub fn pods_use_node_cidrs(nodes: &Nodes, pods: &[(String, IpAddr)]) -> Option<bool> {
+pub(crate) fn pods_use_node_cidrs(nodes: &Nodes, pods: &[(String, IpAddr)]) -> Option<bool> {
     let verdicts = pods.iter().filter_map(|(node, address)| {
         let node = nodes.get(node).filter(|node| !node.pod_ranges.is_empty())?;
         let is_among = |ranges: &BTreeSet<AddressRange>| ranges.iter().any(|range| range.contains(*address));
@@ -57,7 +57,7 @@ pub fn pods_use_node_cidrs(nodes: &Nodes, pods: &[(String, IpAddr)]) -> Option<b
 
 /// Returns the value of the `milena.dev/node-ranges` annotation, which is empty unless the nodes span several
 /// zones. Ranges beyond the size limit are omitted.
-pub fn annotation(nodes: &Nodes, with_pod_ranges: bool) -> String {
+pub(crate) fn annotation(nodes: &Nodes, with_pod_ranges: bool) -> String {
     let zoned = || nodes.values().filter(|node| !node.zone.is_empty());
     if zoned().map(|node| &node.zone).collect::<BTreeSet<_>>().len() < 2 {
         return String::new();

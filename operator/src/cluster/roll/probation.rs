@@ -20,7 +20,7 @@ const STARTUP_SECONDS: i64 = 600;
 const MAX_FACTOR: i32 = 10;
 
 /// Returns what a rolling restart waits for, if an up-to-date broker has not been ready for long enough.
-pub fn find(spec: &KafkaClusterSpec, pods: &Pods, found: &[Pod], now: Timestamp) -> Option<String> {
+pub(crate) fn find(spec: &KafkaClusterSpec, pods: &Pods, found: &[Pod], now: Timestamp) -> Option<String> {
     let select = |is_current: bool| -> Vec<&Pod> {
         let ids = pods.by_broker.iter().filter(|(_, pod)| pod.is_current == is_current);
         let names = ids.filter_map(|(id, _)| pods.wanted.get(id));
@@ -38,7 +38,12 @@ pub fn find(spec: &KafkaClusterSpec, pods: &Pods, found: &[Pod], now: Timestamp)
 /// Returns what the restart of the pod `next` waits for, if another pod is new and has not been ready for
 /// `spec.minReadySeconds`. That pod may be outdated already. Pods that have crashed or become unready again do
 /// not count, because they kept their address, and must not delay a fix.
-pub fn find_new_pod(spec: &KafkaClusterSpec, next: &str, found: &[Pod], now: Timestamp) -> Option<String> {
+pub(crate) fn find_new_pod(
+    spec: &KafkaClusterSpec,
+    next: &str,
+    found: &[Pod],
+    now: Timestamp,
+) -> Option<String> {
     let max_age = SignedDuration::from_secs(min_ready_seconds(spec) + STARTUP_SECONDS);
     let is_new = |pod: &&Pod| {
         broker_status(pod).is_none_or(|broker| {

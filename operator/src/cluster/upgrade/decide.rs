@@ -8,7 +8,7 @@ const MAX_EARLIER_IMAGES: usize = 10;
 
 /// A cluster's current broker image, its last working image, and the image of a failed upgrade.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Images {
+pub(crate) struct Images {
     /// The image in the pod templates.
     pub current: String,
     /// The last image that all brokers ran successfully.
@@ -35,18 +35,18 @@ struct FailedUpgrade {
 impl Images {
     /// Returns the state of a cluster that runs `image` with no upgrade in progress. `has_served` is whether
     /// brokers have become ready with `image`. If so, `image` is also recorded as the last working image.
-    pub fn running(image: &str, has_served: bool) -> Self {
+    pub(crate) fn running(image: &str, has_served: bool) -> Self {
         Self { current: image.to_owned(), good: has_served.then(|| image.to_owned()), ..Self::default() }
     }
 
     /// Returns whether a change to `image` undoes a completed upgrade.
-    pub fn is_rollback_to(&self, image: &str) -> bool {
+    pub(crate) fn is_rollback_to(&self, image: &str) -> bool {
         self.earlier.iter().any(|earlier| earlier == image)
     }
 
     /// Continues the history of `before`. A rollback forgets the images that it undoes, so that returning to them
     /// is an upgrade again.
-    pub fn with_history_of(self, before: &Self) -> Self {
+    pub(crate) fn with_history_of(self, before: &Self) -> Self {
         let mut earlier: Vec<String> = before.good.iter().chain(&before.earlier).cloned().collect();
         if let Some(index) = earlier.iter().position(|image| Some(image) == self.good.as_ref()) {
             earlier.drain(..=index);
@@ -56,14 +56,14 @@ impl Images {
     }
 
     /// Returns whether an upgrade has started and not finished.
-    pub fn is_upgrading(&self) -> bool {
+    pub(crate) fn is_upgrading(&self) -> bool {
         self.good.as_ref().is_some_and(|good| *good != self.current)
     }
 }
 
 /// The desired image and the state of the brokers.
 #[derive(Clone, Copy, Debug)]
-pub struct UpgradeTarget<'a> {
+pub(crate) struct UpgradeTarget<'a> {
     /// The desired image.
     pub image: &'a str,
     /// The annotation `milena.dev/retry-upgrade`.
@@ -78,7 +78,7 @@ pub struct UpgradeTarget<'a> {
 /// The desired number of brokers, and how many of them have the new image. The latter counts are 0 unless an
 /// upgrade is in progress.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct BrokerCounts {
+pub(crate) struct BrokerCounts {
     /// The desired number of brokers.
     pub wanted: usize,
     /// Number of brokers whose pods already use the image being rolled out (the image in the pod templates).
@@ -88,11 +88,11 @@ pub struct BrokerCounts {
 }
 
 /// The condition reason and message of a waiting upgrade.
-pub type Wait = (Reason, String);
+pub(crate) type Wait = (Reason, String);
 
 /// The phase of an upgrade.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Progress {
+pub(crate) enum Progress {
     /// No upgrade is pending.
     Done,
     /// The upgrade may not start or continue yet.
@@ -108,7 +108,7 @@ pub enum Progress {
 /// Decides which broker image to run, and returns it with the phase of the upgrade. The callback `must_wait`
 /// returns the reason if the upgrade has to wait. It is only called if brokers have to restart to change
 /// their image.
-pub fn decide(
+pub(crate) fn decide(
     before: &Images,
     target: &UpgradeTarget<'_>,
     brokers: BrokerCounts,

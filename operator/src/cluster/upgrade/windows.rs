@@ -10,7 +10,7 @@ const DAY: SignedDuration = SignedDuration::from_hours(24);
 
 /// Weekly maintenance windows in one time zone. Without any window, upgrades are always allowed.
 #[derive(Clone, Debug)]
-pub struct Windows {
+pub(crate) struct Windows {
     zone: TimeZone,
     zone_name: &'static str,
     all: Vec<Window>,
@@ -32,7 +32,7 @@ impl Windows {
     ///
     /// # Errors
     /// A message with the invalid field and the expected format.
-    pub fn of(upgrade: &Upgrade) -> Result<Self, String> {
+    pub(crate) fn of(upgrade: &Upgrade) -> Result<Self, String> {
         // Use the embedded database, because the image has no time zone files.
         let name = upgrade.time_zone.as_deref().unwrap_or("UTC").trim();
         let zone =
@@ -54,7 +54,7 @@ impl Windows {
     }
 
     /// Returns the formatted start of the next window, or None while a window is open.
-    pub fn next_opening(&self, now: Timestamp) -> Option<String> {
+    pub(crate) fn next_opening(&self, now: Timestamp) -> Option<String> {
         let now = self.zone.to_datetime(now);
         let midnight = now.date().to_datetime(Time::midnight());
         // Yesterday's window may still be open.

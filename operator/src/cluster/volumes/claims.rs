@@ -20,7 +20,7 @@ const MIN_GROWTH_BYTES: u128 = 1024 * 1024;
 
 /// The size and class of a claim template.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ClaimTemplate {
+pub(crate) struct ClaimTemplate {
     /// Size as a Kubernetes quantity.
     pub size: String,
     /// StorageClass, or None for the default class.
@@ -29,14 +29,14 @@ pub struct ClaimTemplate {
 
 impl ClaimTemplate {
     /// Returns the size in bytes.
-    pub fn bytes(&self) -> Option<u128> {
+    pub(crate) fn bytes(&self) -> Option<u128> {
         quantity::bytes(&self.size)
     }
 }
 
 /// A change to a PVC's requested size.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Resize {
+pub(crate) struct Resize {
     /// Name of the PVC.
     pub claim: String,
     /// New size as a Kubernetes quantity.
@@ -47,7 +47,7 @@ pub struct Resize {
 
 /// The state of one pool's PVCs.
 #[derive(Debug, Default)]
-pub struct PoolClaims {
+pub(crate) struct PoolClaims {
     /// PVCs whose requested size must change.
     pub resize: Vec<Resize>,
     /// Whether every broker's volumes have reached the size in the live StatefulSet's volume claim template.
@@ -63,7 +63,7 @@ pub struct PoolClaims {
 impl PoolClaims {
     /// Inspects those PVCs in `all` that belong to the pool. `template` is the volume claim template of the
     /// pool's existing StatefulSet.
-    pub fn of(
+    pub(crate) fn of(
         pool: &Pool,
         template: Option<&ClaimTemplate>,
         all: &[PersistentVolumeClaim],
@@ -155,7 +155,7 @@ fn restart_awaited_since(claim: &PersistentVolumeClaim) -> Option<Timestamp> {
 }
 
 /// Returns whether a PVC matches the template, is unbound, and asks for no particular volume or data source.
-pub fn is_unbound_copy(claim: &PersistentVolumeClaim, template: &ClaimTemplate) -> bool {
+pub(crate) fn is_unbound_copy(claim: &PersistentVolumeClaim, template: &ClaimTemplate) -> bool {
     claim.spec.as_ref().is_some_and(|spec| {
         spec.volume_name.as_deref().is_none_or(str::is_empty)
             && (spec.selector.is_none() && spec.data_source.is_none() && spec.data_source_ref.is_none())

@@ -20,7 +20,7 @@ use crate::operator::until;
 
 /// A *write* is one of partition states. A held request continues when the fault ends, even if its sender is gone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fault {
+pub(crate) enum Fault {
     None,
     HoldWrites,
     HoldWriteResponses,
@@ -34,7 +34,7 @@ pub enum Fault {
     DelayEverything,
 }
 
-pub struct Proxy {
+pub(crate) struct Proxy {
     pub kubeconfig: String,
     client: Client,
     fault: watch::Sender<Fault>,
@@ -44,7 +44,7 @@ pub struct Proxy {
 }
 
 impl Proxy {
-    pub async fn start(plane: &ControlPlane) -> Arc<Self> {
+    pub(crate) async fn start(plane: &ControlPlane) -> Arc<Self> {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let proxy = Arc::new(Self {
             kubeconfig: plane.kubeconfig_by(&format!("http://{}", listener.local_addr().unwrap())),
@@ -66,20 +66,20 @@ impl Proxy {
         proxy
     }
 
-    pub fn set(&self, fault: Fault) {
+    pub(crate) fn set(&self, fault: Fault) {
         self.fault.send_replace(fault);
     }
 
-    pub fn writes(&self) -> usize {
+    pub(crate) fn writes(&self) -> usize {
         self.writes.load(SeqCst)
     }
 
-    pub async fn wait_until_holding(&self) {
+    pub(crate) async fn wait_until_holding(&self) {
         until("a request is held", async || (self.held.load(SeqCst) > 0).then_some(())).await;
     }
 
     /// Ends the fault, and waits until the API server has responded to the held requests.
-    pub async fn release(&self) {
+    pub(crate) async fn release(&self) {
         self.set(Fault::None);
         until("no request is held", async || (self.held.load(SeqCst) == 0).then_some(())).await;
     }

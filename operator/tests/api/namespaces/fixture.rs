@@ -20,17 +20,17 @@ use serde_json::{Value, json};
 
 use crate::operator::{text, until};
 
-pub const TOPIC: &str = "KafkaTopic";
-pub const USER: &str = "KafkaUser";
+pub(crate) const TOPIC: &str = "KafkaTopic";
+pub(crate) const USER: &str = "KafkaUser";
 
 /// A client that addresses objects as `NAMESPACE/NAME`.
 #[derive(Clone)]
-pub struct Fixture {
+pub(crate) struct Fixture {
     pub client: Client,
 }
 
 impl Fixture {
-    pub fn api<'a>(&self, kind: &str, at: &'a str) -> (Api<DynamicObject>, &'a str) {
+    pub(crate) fn api<'a>(&self, kind: &str, at: &'a str) -> (Api<DynamicObject>, &'a str) {
         let (group, version) = match kind {
             "Namespace" | "Secret" | "ServiceAccount" => ("", "v1"),
             "Lease" => ("coordination.k8s.io", "v1"),
@@ -48,7 +48,7 @@ impl Fixture {
     }
 
     /// Creates an object. `body` has everything except its API version, kind and name.
-    pub async fn create(&self, kind: &str, at: &str, mut body: Value) {
+    pub(crate) async fn create(&self, kind: &str, at: &str, mut body: Value) {
         let (api, name) = self.api(kind, at);
         let path = api.resource_url();
         let version = path.trim_start_matches("/apis/").trim_start_matches("/api/");
@@ -59,24 +59,24 @@ impl Fixture {
         api.create(&PostParams::default(), &serde_json::from_value(body).unwrap()).await.unwrap();
     }
 
-    pub async fn patch(&self, kind: &str, at: &str, patch: Value) {
+    pub(crate) async fn patch(&self, kind: &str, at: &str, patch: Value) {
         let (api, name) = self.api(kind, at);
         api.patch(name, &PatchParams::default(), &Patch::Merge(patch)).await.unwrap();
     }
 
-    pub async fn delete(&self, kind: &str, at: &str) {
+    pub(crate) async fn delete(&self, kind: &str, at: &str) {
         let (api, name) = self.api(kind, at);
         api.delete(name, &DeleteParams::default()).await.unwrap();
     }
 
     /// Returns the object, or null if it does not exist.
-    pub async fn get(&self, kind: &str, at: &str) -> Value {
+    pub(crate) async fn get(&self, kind: &str, at: &str) -> Value {
         let (api, name) = self.api(kind, at);
         json!(api.get_opt(name).await.unwrap())
     }
 
     /// Waits until the object matches the predicate, and returns it.
-    pub async fn wait_for(
+    pub(crate) async fn wait_for(
         &self,
         kind: &str,
         at: &str,
@@ -88,19 +88,19 @@ impl Fixture {
     }
 
     /// Waits until a condition has `reason` for the current generation, and returns the object.
-    pub async fn wait_for_reason(&self, kind: &str, at: &str, reason: &str) -> Value {
+    pub(crate) async fn wait_for_reason(&self, kind: &str, at: &str, reason: &str) -> Value {
         self.wait_for(kind, at, reason, |object| message(object, reason).is_some()).await
     }
 
     /// Returns the delegate of another namespace's KafkaTopic or KafkaUser, which is the operator's copy of
     /// it in the cluster's namespace. Returns null if there is none.
-    pub async fn delegate(&self, kind: &str, of: &str) -> Value {
+    pub(crate) async fn delegate(&self, kind: &str, of: &str) -> Value {
         let all = self.api(kind, "kafka/").0.list(&ListParams::default()).await.unwrap();
         let mut all = all.iter().map(|one| json!(one));
         all.find(|one| one["metadata"]["annotations"][DELEGATE_OF] == of).unwrap_or_default()
     }
 
-    pub async fn wait_for_delegate(
+    pub(crate) async fn wait_for_delegate(
         &self,
         kind: &str,
         of: &str,
@@ -113,28 +113,28 @@ impl Fixture {
         .await
     }
 
-    pub async fn topic(&self, at: &str, annotations: Value) {
+    pub(crate) async fn topic(&self, at: &str, annotations: Value) {
         let spec = json!({ "cluster": "kafka/demo", "partitions": 2 });
         self.create(TOPIC, at, json!({ "metadata": { "annotations": annotations }, "spec": spec })).await;
     }
 
     /// Waits until a topic is ready, and returns its id.
-    pub async fn id(&self, at: &str) -> Value {
+    pub(crate) async fn id(&self, at: &str) -> Value {
         self.wait_for_reason(TOPIC, at, "Ready").await["status"]["topicId"].clone()
     }
 
-    pub async fn user(&self, at: &str, mut spec: Value) {
+    pub(crate) async fn user(&self, at: &str, mut spec: Value) {
         spec["cluster"] = json!("kafka/demo");
         self.create(USER, at, json!({ "spec": spec })).await;
     }
 
-    pub async fn secret(&self, at: &str, key: &str) -> Option<String> {
+    pub(crate) async fn secret(&self, at: &str, key: &str) -> Option<String> {
         let secret: Option<Secret> = serde_json::from_value(self.get("Secret", at).await).unwrap();
         text(&secret?, key)
     }
 
     /// Waits until the credentials Secret accepts the password if `wanted` is true, or rejects it otherwise.
-    pub async fn wait_for_password(&self, user: &str, password: &str, wanted: bool) {
+    pub(crate) async fn wait_for_password(&self, user: &str, password: &str, wanted: bool) {
         until(&format!("{user} can authenticate: {wanted}"), async || {
             let entry = self.secret("kafka/demo-credentials", &entry_key(user).unwrap()).await;
             let entry: Option<UserCredentials> = entry.map(|entry| serde_json::from_str(&entry).unwrap());
@@ -143,12 +143,12 @@ impl Fixture {
         .await;
     }
 
-    pub async fn label(&self, namespace: &str, value: Option<&str>) {
+    pub(crate) async fn label(&self, namespace: &str, value: Option<&str>) {
         self.patch("Namespace", namespace, json!({ "metadata": { "labels": { "kafka": value } } })).await;
     }
 
     /// Deletes an empty namespace, as Kubernetes' namespace controller would.
-    pub async fn delete_namespace(&self, name: &str) {
+    pub(crate) async fn delete_namespace(&self, name: &str) {
         self.delete("Namespace", name).await;
         let mut namespace = self.get("Namespace", name).await;
         namespace["spec"]["finalizers"] = json!([]);
@@ -160,7 +160,7 @@ impl Fixture {
     }
 
     /// Waits until the operator has processed all topic changes so far.
-    pub async fn settle(&self) {
+    pub(crate) async fn settle(&self) {
         self.topic("shop/marker", json!({})).await;
         self.id("shop/marker").await;
         self.delete(TOPIC, "shop/marker").await;
@@ -168,7 +168,7 @@ impl Fixture {
     }
 
     /// Installs the ServiceAccounts and RBAC roles from these chart templates.
-    pub async fn install_roles(&self, helm: &Path, templates: &[&str]) {
+    pub(crate) async fn install_roles(&self, helm: &Path, templates: &[&str]) {
         let mut command = Command::new(helm);
         command.args(["template", "milena", concat!(env!("CARGO_MANIFEST_DIR"), "/../charts/milena")]);
         command.args(["--namespace=default", "--kube-version=1.34.0"]);
@@ -186,7 +186,7 @@ impl Fixture {
     }
 
     /// Renews the Lease of a broker, so that topics get partitions.
-    pub async fn simulate_broker(self) {
+    pub(crate) async fn simulate_broker(self) {
         let metadata = json!({ "labels": { names::CLUSTER: "demo" }, "annotations": { names::LOG_GENERATION: "0000abcd-0" } });
         let spec = json!({ "holderIdentity": "demo-0", "leaseTransitions": 1, "leaseDurationSeconds": 3600 });
         self.create("Lease", "kafka/demo-0", json!({ "metadata": metadata, "spec": spec })).await;
@@ -203,22 +203,22 @@ impl Fixture {
 }
 
 /// Returns the message of the condition that has `reason` for the current generation.
-pub fn message<'a>(object: &'a Value, reason: &str) -> Option<&'a str> {
+pub(crate) fn message<'a>(object: &'a Value, reason: &str) -> Option<&'a str> {
     let is_it = |one: &&Value| {
         one["reason"] == reason && one["observedGeneration"] == object["metadata"]["generation"]
     };
     object["status"]["conditions"].as_array()?.iter().find(is_it)?["message"].as_str()
 }
 
-pub fn qualified_name(delegate: &Value) -> String {
+pub(crate) fn qualified_name(delegate: &Value) -> String {
     format!("kafka/{}", delegate["metadata"]["name"].as_str().unwrap())
 }
 
-pub fn scram() -> Value {
+pub(crate) fn scram() -> Value {
     json!({ "type": "scram-sha-512" })
 }
 
-pub async fn kubeconfig_of_chart(plane: &ControlPlane) -> String {
+pub(crate) async fn kubeconfig_of_chart(plane: &ControlPlane) -> String {
     let accounts: Api<ServiceAccount> = Api::default_namespaced(plane.client.clone());
     let request: TokenRequest =
         serde_json::from_value(json!({ "metadata": {}, "spec": { "audiences": [] } })).unwrap();

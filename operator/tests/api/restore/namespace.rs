@@ -14,10 +14,10 @@ use crate::backup;
 use crate::operator::{text, until};
 
 /// The partition of the topic `sample`.
-pub const PARTITION: &str = "11111111-2222-3333-4444-555555555555/0";
+pub(crate) const PARTITION: &str = "11111111-2222-3333-4444-555555555555/0";
 
 /// The objects that are always deleted with the KafkaCluster.
-pub const OWNED_OBJECTS: [(&str, &str); 14] = [
+pub(crate) const OWNED_OBJECTS: [(&str, &str); 14] = [
     ("ServiceAccount", "demo-broker"),
     ("Role", "demo-broker"),
     ("RoleBinding", "demo-broker"),
@@ -36,7 +36,7 @@ pub const OWNED_OBJECTS: [(&str, &str); 14] = [
 
 /// The values by which clients recognize a cluster and authenticate to it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Identity {
+pub(crate) struct Identity {
     pub id: String,
     pub authority: String,
     /// The password of the KafkaUser `alice`.
@@ -48,12 +48,12 @@ pub struct Identity {
     pub dave: Option<String>,
 }
 
-pub struct TestNamespace {
+pub(crate) struct TestNamespace {
     pub client: Client,
     pub name: &'static str,
 }
 
-pub fn cluster(delete_with_cluster: bool) -> Value {
+pub(crate) fn cluster(delete_with_cluster: bool) -> Value {
     let listener = |name: &str, port: u16, way: &str| json!({ "name": name, "port": port, "tls": true, "authentication": { "type": way } });
     let mut outside = listener("outside", 9095, "scram-sha-512");
     outside["type"] = json!("nodeport");
@@ -64,7 +64,7 @@ pub fn cluster(delete_with_cluster: bool) -> Value {
 }
 
 impl TestNamespace {
-    pub async fn empty(client: &Client, name: &'static str) -> Self {
+    pub(crate) async fn empty(client: &Client, name: &'static str) -> Self {
         let namespace: Namespace = serde_json::from_value(json!({ "metadata": { "name": name } })).unwrap();
         Api::all(client.clone()).create(&PostParams::default(), &namespace).await.unwrap();
         Self { client: client.clone(), name }
@@ -72,7 +72,7 @@ impl TestNamespace {
 
     /// Creates a namespace with a cluster, two users, and the objects that a broker would create, because no
     /// pods run.
-    pub async fn with_cluster(
+    pub(crate) async fn with_cluster(
         client: &Client,
         name: &'static str,
         delete_with_cluster: bool,
@@ -104,38 +104,38 @@ impl TestNamespace {
         (space, identity)
     }
 
-    pub async fn apply(&self, kind: &str, name: &str, mut object: Value) {
+    pub(crate) async fn apply(&self, kind: &str, name: &str, mut object: Value) {
         (object["apiVersion"], object["kind"]) = (json!(backup::resource(kind).api_version), json!(kind));
         object["metadata"]["name"] = json!(name);
         let api = backup::api(&self.client, self.name, kind);
         api.patch(name, &PatchParams::apply("test").force(), &Patch::Apply(object)).await.unwrap();
     }
 
-    pub async fn patch(&self, kind: &str, name: &str, change: Value) {
+    pub(crate) async fn patch(&self, kind: &str, name: &str, change: Value) {
         let api = backup::api(&self.client, self.name, kind);
         api.patch(name, &PatchParams::default(), &Patch::Merge(change)).await.unwrap();
     }
 
-    pub async fn delete(&self, kind: &str, name: &str, how: DeleteParams) {
+    pub(crate) async fn delete(&self, kind: &str, name: &str, how: DeleteParams) {
         backup::api(&self.client, self.name, kind).delete(name, &how).await.unwrap();
         self.wait_until_gone(kind, name).await;
     }
 
-    pub async fn get(&self, kind: &str, name: &str) -> Option<Value> {
+    pub(crate) async fn get(&self, kind: &str, name: &str) -> Option<Value> {
         backup::api(&self.client, self.name, kind).get_opt(name).await.unwrap().map(|object| json!(object))
     }
 
-    pub async fn found(&self, kind: &str, name: &str) -> Value {
+    pub(crate) async fn found(&self, kind: &str, name: &str) -> Value {
         self.wait(kind, name, |_| true).await
     }
 
-    pub async fn uid(&self, kind: &str, name: &str) -> Value {
+    pub(crate) async fn uid(&self, kind: &str, name: &str) -> Value {
         self.found(kind, name).await["metadata"]["uid"].take()
     }
 
     /// Waits until an object matches the predicate, and returns it.
     #[track_caller]
-    pub fn wait(
+    pub(crate) fn wait(
         &self,
         kind: &str,
         name: &str,
@@ -149,7 +149,7 @@ impl TestNamespace {
         async move { until(&what, async || self.get(kind, name).await.filter(&predicate)).await }
     }
 
-    pub async fn wait_until_gone(&self, kind: &str, name: &str) {
+    pub(crate) async fn wait_until_gone(&self, kind: &str, name: &str) {
         let what = format!("{kind} {}/{name} is gone", self.name);
         until(&what, async || self.get(kind, name).await.is_none().then_some(())).await;
     }
@@ -157,7 +157,7 @@ impl TestNamespace {
     /// Waits until each object has exactly two owners: the current KafkaCluster and the Secret `demo-copies`,
     /// in which the operator backs up the cluster's resources. KafkaPartitions must be owned by the
     /// KafkaCluster alone.
-    pub async fn wait_until_owned(&self, parts: &[(&str, &str)]) {
+    pub(crate) async fn wait_until_owned(&self, parts: &[(&str, &str)]) {
         let both = [self.uid("KafkaCluster", "demo").await, self.uid("Secret", "demo-copies").await];
         for (kind, name) in parts {
             let wanted = if *kind == "KafkaPartitions" { &both[..1] } else { &both };
@@ -166,7 +166,7 @@ impl TestNamespace {
     }
 
     /// Waits until a condition has `reason`, and returns its message.
-    pub async fn wait_for_reason(&self, kind: &str, name: &str, reason: &str) -> String {
+    pub(crate) async fn wait_for_reason(&self, kind: &str, name: &str, reason: &str) -> String {
         let find = |object: &Value| {
             let found =
                 object["status"]["conditions"].as_array()?.iter().find(|one| one["reason"] == reason)?;
@@ -176,7 +176,7 @@ impl TestNamespace {
     }
 
     /// Waits until the brokers' config accepts the clients' credentials, and returns the cluster's identity.
-    pub async fn identity(&self) -> Identity {
+    pub(crate) async fn identity(&self) -> Identity {
         let copies = self.uid("Secret", "demo-copies").await;
         for name in ["alice", "carol"] {
             let wanted = [self.uid("KafkaUser", name).await, copies.clone()];
@@ -211,18 +211,18 @@ impl TestNamespace {
         .await
     }
 
-    pub async fn secret_names(&self) -> Vec<String> {
+    pub(crate) async fn secret_names(&self) -> Vec<String> {
         let secrets: Api<Secret> = Api::namespaced(self.client.clone(), self.name);
         secrets.list(&Default::default()).await.unwrap().iter().map(Secret::name_any).collect()
     }
 }
 
 /// Returns the UIDs of an object's owners.
-pub fn owners(object: &Value) -> Vec<Value> {
+pub(crate) fn owners(object: &Value) -> Vec<Value> {
     let all = object["metadata"]["ownerReferences"].as_array().into_iter().flatten();
     all.map(|owner| owner["uid"].clone()).collect()
 }
 
-pub fn annotation<'a>(object: &'a Value, name: &str) -> &'a Value {
+pub(crate) fn annotation<'a>(object: &'a Value, name: &str) -> &'a Value {
     &object["metadata"]["annotations"][name]
 }

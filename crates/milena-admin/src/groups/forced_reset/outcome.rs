@@ -83,7 +83,7 @@ pub(super) fn pin_empty_partitions(group: &GroupDetails, changes: &[Change]) -> 
 }
 
 impl Positions {
-    pub fn of(group: Option<&GroupDetails>) -> Positions {
+    pub(crate) fn of(group: Option<&GroupDetails>) -> Positions {
         let Some(group) = group else { return Positions::default() };
         let mut positions = Positions { members: group.members.len(), ..Positions::default() };
         for progress in &group.progress {
@@ -99,12 +99,12 @@ impl Positions {
     }
 
     /// Returns whether the group has passed the target of a change that was to move it forward.
-    pub fn has_passed(&self, change: &Change) -> bool {
+    pub(crate) fn has_passed(&self, change: &Change) -> bool {
         change.from.is_some_and(|from| from < change.to) && self.offset(change) > Some(change.to)
     }
 
     /// Returns whether members have only repeated their commits from `before`, without progress in skipped records.
-    pub fn only_repeats(&self, before: &Positions, changes: &[Change]) -> bool {
+    pub(crate) fn only_repeats(&self, before: &Positions, changes: &[Change]) -> bool {
         let mut behind = changes.iter().filter(|change| self.offset(change) < Some(change.to));
         self.members > 0 && behind.all(|change| self.offset(change) == before.offset(change))
     }

@@ -11,7 +11,7 @@ use crate::{ConfigResource, Error, Resource, Result, Source};
 
 /// A config that decides when records are deleted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Key {
+pub(crate) enum Key {
     CleanupPolicy,
     RetentionMs,
     RetentionBytes,
@@ -64,7 +64,7 @@ fn configs_of(resource: &ConfigResource) -> &'static [(&'static str, Key)] {
 }
 
 /// Returns the names of the configs to describe for a topic or broker.
-pub fn config_names(resource: &ConfigResource) -> Vec<&'static str> {
+pub(crate) fn config_names(resource: &ConfigResource) -> Vec<&'static str> {
     configs_of(resource).iter().map(|(name, _)| *name).collect()
 }
 
@@ -83,11 +83,11 @@ fn parse_limit(value: &str) -> Option<i64> {
 
 /// The values that a topic or broker has at each level.
 #[derive(Debug, Default)]
-pub struct Layers(BTreeMap<(Key, Level), String>);
+pub(crate) struct Layers(BTreeMap<(Key, Level), String>);
 
 impl Layers {
     /// Reads a topic's own values, and the defaults of the broker that described it.
-    pub fn of_topic(result: &DescribeConfigsResult) -> Result<Layers> {
+    pub(crate) fn of_topic(result: &DescribeConfigsResult) -> Result<Layers> {
         let mut layers = Layers::read(result, Resource::Topic, TOPIC_CONFIGS)?;
         // Apache Kafka omits a static `log.retention.hours` from a topic's synonyms. Milena lists it, so there
         // the built-in default applies if none is listed. Only Milena has a broker default for tiering.
@@ -98,7 +98,7 @@ impl Layers {
         Ok(layers)
     }
 
-    pub fn of_broker(result: &DescribeConfigsResult) -> Result<Layers> {
+    pub(crate) fn of_broker(result: &DescribeConfigsResult) -> Result<Layers> {
         let broker = |id: String| id.parse().map_or(Resource::AllBrokers, Resource::Broker);
         Layers::read(result, broker, BROKER_CONFIGS)
     }
@@ -139,7 +139,7 @@ impl Layers {
 }
 
 /// The part of a config change that can delete records.
-pub struct ConfigChange {
+pub(crate) struct ConfigChange {
     level: Level,
     /// The new values. `None` resets a config.
     values: BTreeMap<Key, Option<String>>,
@@ -147,7 +147,7 @@ pub struct ConfigChange {
 
 impl ConfigChange {
     /// Returns `None` if the changes cannot delete records, whatever the current configs are.
-    pub fn new(
+    pub(crate) fn new(
         resource: &ConfigResource,
         changes: &BTreeMap<String, Option<String>>,
     ) -> Option<ConfigChange> {
@@ -189,7 +189,7 @@ impl ConfigChange {
     }
 
     /// Returns a replica's policy before and after the change, or `None` if a value is unknown or invalid.
-    pub fn policies(&self, topic: &Layers, broker: &Layers) -> Option<(Policy, Policy)> {
+    pub(crate) fn policies(&self, topic: &Layers, broker: &Layers) -> Option<(Policy, Policy)> {
         let policy = |applied| {
             let value = |key| self.value(key, topic, broker, applied);
             let limit = |key| parse_limit(value(key)?);
@@ -210,7 +210,7 @@ impl ConfigChange {
     }
 
     /// Returns the ways in which the change can delete records of a topic's replica on one broker.
-    pub fn risks(&self, topic: &Layers, broker: &Layers) -> Vec<Risk> {
+    pub(crate) fn risks(&self, topic: &Layers, broker: &Layers) -> Vec<Risk> {
         match self.policies(topic, broker) {
             Some((before, after)) => rule::risks(&before, &after),
             None => vec![Risk::UnknownDefault],
@@ -218,12 +218,12 @@ impl ConfigChange {
     }
 
     /// Returns whether the change to a broker's defaults can delete records of any conceivable topic.
-    pub fn may_tighten(&self, broker: &Layers) -> bool {
+    pub(crate) fn may_tighten(&self, broker: &Layers) -> bool {
         self.policies(broker, broker).is_none_or(|(before, after)| rule::may_tighten(&before, &after))
     }
 
     /// Returns the new value of a broker config, unless it is known to fall on none of the brokers.
-    pub fn lowered(&self, key: Key, brokers: &BTreeMap<i32, Layers>) -> Option<i64> {
+    pub(crate) fn lowered(&self, key: Key, brokers: &BTreeMap<i32, Layers>) -> Option<i64> {
         let new = self.values.get(&key)?;
         if brokers.is_empty() {
             return parse_limit(new.as_deref()?);

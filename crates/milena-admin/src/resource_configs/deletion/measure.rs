@@ -22,7 +22,7 @@ const EARLIEST_LOCAL_VERSION: i16 = 8;
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// A partition whose configs become stricter.
-pub struct PartitionAtRisk<'a> {
+pub(crate) struct PartitionAtRisk<'a> {
     pub topic: &'a str,
     index: i32,
     pub risks: Vec<Risk>,
@@ -32,7 +32,7 @@ pub struct PartitionAtRisk<'a> {
 }
 
 impl<'a> PartitionAtRisk<'a> {
-    pub fn new(topic: &'a str, index: i32, risks: Vec<Risk>) -> Self {
+    pub(crate) fn new(topic: &'a str, index: i32, risks: Vec<Risk>) -> Self {
         PartitionAtRisk { topic, index, risks, log: LogFacts::default(), error: None }
     }
 
@@ -52,7 +52,7 @@ impl<'a> PartitionAtRisk<'a> {
 }
 
 /// Fills in the facts of one leader's partitions, or their errors.
-pub async fn measure(
+pub(crate) async fn measure(
     cluster: &Cluster,
     leader: Option<i32>,
     partitions: &mut [PartitionAtRisk<'_>],

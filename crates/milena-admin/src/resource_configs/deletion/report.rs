@@ -10,7 +10,7 @@ const MAX_NAMED_TOPICS: usize = 10;
 
 /// The effects of a change on all partitions.
 #[derive(Default)]
-pub struct Report<'a> {
+pub(crate) struct Report<'a> {
     estimated: BTreeMap<Risk, BTreeMap<&'a str, Amount>>,
     unknown: BTreeMap<Risk, Unknown<'a>>,
     /// The topics whose configs cannot be read.
@@ -67,7 +67,7 @@ impl<'a> Unknown<'a> {
 
 impl<'a> Report<'a> {
     /// Adds one risk of one partition. `error` is the reason why `log` is incomplete.
-    pub fn add(&mut self, topic: &'a str, risk: Risk, log: &LogFacts, error: Option<&Error>) {
+    pub(crate) fn add(&mut self, topic: &'a str, risk: Risk, log: &LogFacts, error: Option<&Error>) {
         let Some((loss, records)) = risk.loss(log).zip(log.records()) else {
             return self.unknown.entry(risk).or_default().add(topic, log.records(), error);
         };
@@ -78,11 +78,11 @@ impl<'a> Report<'a> {
     }
 
     /// Adds a topic whose configs cannot be read.
-    pub fn add_unchecked(&mut self, topic: &'a str, error: &Error) {
+    pub(crate) fn add_unchecked(&mut self, topic: &'a str, error: &Error) {
         self.unchecked.add(topic, None, Some(error));
     }
 
-    pub fn warnings(&self) -> Vec<String> {
+    pub(crate) fn warnings(&self) -> Vec<String> {
         let estimated =
             self.estimated.iter().filter_map(|(risk, topics)| Some((risk, effect(*risk, topics)?)));
         let unknown = self.unknown.iter().map(|(risk, unknown)| (risk, unknown.describe()));
@@ -142,7 +142,7 @@ fn effect(risk: Risk, topics: &BTreeMap<&str, Amount>) -> Option<String> {
 }
 
 /// Words the warning for a change whose effect on `what` cannot be checked.
-pub fn unchecked(what: &str, reason: &dyn Display) -> String {
+pub(crate) fn unchecked(what: &str, reason: &dyn Display) -> String {
     format!("this change {}", may_delete(what, reason))
 }
 
@@ -151,7 +151,7 @@ fn may_delete(what: &str, reason: &dyn Display) -> String {
 }
 
 /// Words the warning for soft-deleted topics that expire, if there are any.
-pub fn soft_deleted(retention_ms: i64, topics: &[&DeletedTopic]) -> Option<String> {
+pub(crate) fn soft_deleted(retention_ms: i64, topics: &[&DeletedTopic]) -> Option<String> {
     let bytes = topics.iter().map(|topic| topic.bytes).reduce(i64::saturating_add)?;
     Some(format!(
         "milena.deleted.topics.retention.ms changes to {}, which permanently deletes {} of soft-deleted records in {}",
@@ -162,7 +162,7 @@ pub fn soft_deleted(retention_ms: i64, topics: &[&DeletedTopic]) -> Option<Strin
 }
 
 /// Words the warning for a shorter retention of restore points, which a Kafka client cannot list.
-pub fn restore_points(retention_ms: i64) -> String {
+pub(crate) fn restore_points(retention_ms: i64) -> String {
     format!(
         "milena.backup.retention.ms changes to {}, which deletes any older restore points and the records that \
          only they contain; `milena backup list` shows them",

@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use crate::DeletedTopic;
 
 /// The value of a time or size limit that is turned off.
-pub const UNLIMITED: i64 = i64::MAX;
+pub(crate) const UNLIMITED: i64 = i64::MAX;
 
 /// Records that expire this many milliseconds after a change are reported too. It is twice the default interval
 /// between retention checks.
@@ -22,7 +22,7 @@ const EXTRAPOLATION_MARGIN: i64 = 4;
 
 /// The effective configs that decide when a replica deletes records.
 #[derive(Clone, Copy, Debug)]
-pub struct Policy {
+pub(crate) struct Policy {
     pub deletes: bool,
     pub compacts: bool,
     pub retention_ms: i64,
@@ -41,7 +41,7 @@ impl Policy {
 
 /// A limit that becomes stricter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Limit {
+pub(crate) struct Limit {
     /// The previous limit, or `None` if the previous `cleanup.policy` ignored it.
     pub before: Option<i64>,
     pub after: i64,
@@ -54,7 +54,7 @@ impl Limit {
 
     /// Returns how far ahead to look for expiring records, in milliseconds. If records never expired before,
     /// they are probably an application's state, so all of them count.
-    pub fn horizon_ms(self) -> i64 {
+    pub(crate) fn horizon_ms(self) -> i64 {
         if self.before.is_some() && self.after >= SHORT_RETENTION_MS {
             SOON_MS
         } else {
@@ -70,7 +70,7 @@ impl Limit {
 
 /// A way in which a change deletes records that the previous configs kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Risk {
+pub(crate) enum Risk {
     Age(Limit),
     Size(Limit),
     BucketDiscarded,
@@ -82,7 +82,7 @@ pub enum Risk {
 }
 
 /// Returns the ways in which `after` deletes records that `before` keeps.
-pub fn risks(before: &Policy, after: &Policy) -> Vec<Risk> {
+pub(crate) fn risks(before: &Policy, after: &Policy) -> Vec<Risk> {
     let retention = |old, new| Limit::lowered(before.deletes.then_some(old), new).filter(|_| after.deletes);
     let compaction = |old, new| Limit::lowered(Some(old), new).filter(|_| before.compacts && after.compacts);
     let risks = [
@@ -97,7 +97,7 @@ pub fn risks(before: &Policy, after: &Policy) -> Vec<Risk> {
 }
 
 /// Returns whether a change of defaults can be a risk for a topic, whichever configs the topic overrides.
-pub fn may_tighten(before: &Policy, after: &Policy) -> bool {
+pub(crate) fn may_tighten(before: &Policy, after: &Policy) -> bool {
     (before.deletes, before.compacts) != (after.deletes, after.compacts)
         || (before.tiered && !after.tiered)
         || after.retention_ms < before.retention_ms
@@ -107,7 +107,7 @@ pub fn may_tighten(before: &Policy, after: &Policy) -> bool {
 }
 
 /// Returns the soft-deleted topics that would soon be removed if they were kept for `retention_ms`.
-pub fn expiring_topics(topics: &[DeletedTopic], retention_ms: i64, now_ms: i64) -> Vec<&DeletedTopic> {
+pub(crate) fn expiring_topics(topics: &[DeletedTopic], retention_ms: i64, now_ms: i64) -> Vec<&DeletedTopic> {
     let cutoff = now_ms.saturating_add(SOON_MS).saturating_sub(retention_ms);
     let expires = |time: Timestamp| time.as_millisecond() <= cutoff;
     topics.iter().filter(|topic| topic.deleted.parse().is_ok_and(expires)).collect()
@@ -115,7 +115,7 @@ pub fn expiring_topics(topics: &[DeletedTopic], retention_ms: i64, now_ms: i64) 
 
 /// A position in a partition's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Position {
+pub(crate) enum Position {
     Start,
     /// The first offset on the leader's disk. Earlier records are only in the bucket.
     LocalStart,
@@ -126,7 +126,7 @@ pub enum Position {
 
 /// The facts that could be read about a partition's log.
 #[derive(Debug, Default)]
-pub struct LogFacts {
+pub(crate) struct LogFacts {
     pub offsets: BTreeMap<Position, i64>,
     /// The size on the leader's disk.
     pub local_bytes: Option<i64>,
@@ -134,17 +134,17 @@ pub struct LogFacts {
 
 impl LogFacts {
     /// Returns the number of offsets before `position`. Compaction and transactions leave fewer records.
-    pub fn records_before(&self, position: Position) -> Option<i64> {
+    pub(crate) fn records_before(&self, position: Position) -> Option<i64> {
         let offset = self.offsets.get(&position)?.min(self.offsets.get(&Position::End)?);
         Some(offset.saturating_sub(*self.offsets.get(&Position::Start)?).max(0))
     }
 
-    pub fn records(&self) -> Option<i64> {
+    pub(crate) fn records(&self) -> Option<i64> {
         self.records_before(Position::End)
     }
 
     /// Estimates the size of `records` from the average size of the local records.
-    pub fn bytes_of(&self, records: i64) -> Option<i64> {
+    pub(crate) fn bytes_of(&self, records: i64) -> Option<i64> {
         let local = self.records()?.saturating_sub(self.records_before(Position::LocalStart)?);
         scale(self.local_bytes?, records, local)
     }
@@ -166,7 +166,7 @@ fn scale(value: i64, numerator: i64, denominator: i64) -> Option<i64> {
 
 /// The number of records that a change deletes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Loss {
+pub(crate) struct Loss {
     pub now: i64,
     /// Additional records that expire within [`Limit::horizon_ms`].
     pub soon: i64,
@@ -174,7 +174,7 @@ pub struct Loss {
 
 impl Risk {
     /// Returns the positions that [`Risk::loss`] needs, besides the log's starts and its end.
-    pub fn positions(self) -> Vec<Position> {
+    pub(crate) fn positions(self) -> Vec<Position> {
         match self {
             Risk::Age(limit) => vec![Position::Age(limit.after), Position::Age(limit.expiring_age_ms())],
             Risk::CompactionLag(limit) | Risk::Tombstones(limit) => {
@@ -186,7 +186,7 @@ impl Risk {
 
     /// Estimates the loss in one partition, or returns `None` if the facts do not suffice. For compaction, the
     /// result is an upper bound, because the loss depends on the keys.
-    pub fn loss(self, log: &LogFacts) -> Option<Loss> {
+    pub(crate) fn loss(self, log: &LogFacts) -> Option<Loss> {
         let records = log.records()?;
         let older_than = |age_ms| log.records_before(Position::Age(age_ms));
         let now = match self {

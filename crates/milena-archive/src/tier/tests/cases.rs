@@ -17,14 +17,14 @@ use crate::{
 
 /// Returns a leader with `segments` sealed segments of 2 records each. A record's timestamp is its offset,
 /// and there are 3 keys.
-pub fn filled(bucket: &Bucket, epoch: i32, segments: i64) -> (Arc<Node>, Keeper) {
+pub(crate) fn filled(bucket: &Bucket, epoch: i32, segments: i64) -> (Arc<Node>, Keeper) {
     let node = Node::new(bucket, &policy().log);
     let keeper = node.lead(epoch);
     fill(&node, segments);
     (node, keeper)
 }
 
-pub fn fill(node: &Node, segments: i64) {
+pub(crate) fn fill(node: &Node, segments: i64) {
     for _ in 0..segments {
         for _ in 0..2 {
             let offset = node.reader().log_end_offset();
@@ -35,7 +35,7 @@ pub fn fill(node: &Node, segments: i64) {
     node.commit();
 }
 
-pub async fn offsets(node: &Node) -> Vec<i64> {
+pub(crate) async fn offsets(node: &Node) -> Vec<i64> {
     node.consume(1 << 20).await.into_iter().map(|(offset, ..)| offset).collect()
 }
 

@@ -24,15 +24,15 @@ use crate::{
     },
 };
 
-pub const FOLDER: PartitionFolder = PartitionFolder { topic_id: Uuid::from_u128(33), partition: 0 };
+pub(crate) const FOLDER: PartitionFolder = PartitionFolder { topic_id: Uuid::from_u128(33), partition: 0 };
 /// The value of `Node::epoch` for a replica that does not lead.
-pub const FOLLOWS: i32 = -1;
+pub(crate) const FOLLOWS: i32 = -1;
 
 /// Offset, key and value.
-pub type Record = (i64, Vec<u8>, Option<Vec<u8>>);
+pub(crate) type Record = (i64, Vec<u8>, Option<Vec<u8>>);
 
 /// Returns a policy with no local retention and unlimited retention in the bucket.
-pub fn policy() -> Policy {
+pub(crate) fn policy() -> Policy {
     Policy {
         log: LogConfig { retention_ms: -1, ..LogConfig::default() },
         tier: TierConfig {
@@ -54,7 +54,7 @@ pub fn policy() -> Policy {
 }
 
 /// Returns a batch with one record, which is transactional if `producer` is given.
-pub fn batch(time_ms: i64, key: &[u8], value: Option<&[u8]>, producer: Option<i64>) -> Bytes {
+pub(crate) fn batch(time_ms: i64, key: &[u8], value: Option<&[u8]>, producer: Option<i64>) -> Bytes {
     let mut builder = match producer {
         Some(id) => BatchBuilder::new(0).producer(id, 0, 0).transactional(),
         None => BatchBuilder::new(0),
@@ -64,13 +64,13 @@ pub fn batch(time_ms: i64, key: &[u8], value: Option<&[u8]>, producer: Option<i6
 }
 
 /// Returns the marker that ends a producer's transaction.
-pub fn marker(time_ms: i64, producer: i64, commit: bool) -> Bytes {
+pub(crate) fn marker(time_ms: i64, producer: i64, commit: bool) -> Bytes {
     let mut builder = BatchBuilder::new(0).producer(producer, 0, -1).transactional().control();
     builder.append(time_ms, Some(&[0, 0, 0, u8::from(commit)]), Some(&[0; 6]), &[]).unwrap();
     builder.build().unwrap()
 }
 
-pub struct Node {
+pub(crate) struct Node {
     pub log: Mutex<Log>,
     pub archived: Arc<ArchivedLog>,
     /// The leader epoch in which this replica acts as leader, or [`FOLLOWS`].
@@ -85,7 +85,7 @@ pub struct Node {
 }
 
 impl Node {
-    pub fn new(bucket: &Bucket, config: &LogConfig) -> Arc<Node> {
+    pub(crate) fn new(bucket: &Bucket, config: &LogConfig) -> Arc<Node> {
         let dir = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap();
         let limits = Limits { copiers: 1, readers: 2, cache_dirs: vec![dir.path().to_owned()] };
         Arc::new(Node {
@@ -101,14 +101,14 @@ impl Node {
     }
 
     /// Enables pages of this many entries, unless it is 0. A head has 3 times as many.
-    pub fn with_pages(self: Arc<Self>, entries: usize) -> Arc<Node> {
+    pub(crate) fn with_pages(self: Arc<Self>, entries: usize) -> Arc<Node> {
         self.archived.archive.set_paging(entries > 0);
         self.archived.archive.paging.page_entries.store(entries.max(1), SeqCst);
         self
     }
 
     /// Becomes the leader.
-    pub fn lead(self: &Arc<Self>, epoch: i32) -> Keeper {
+    pub(crate) fn lead(self: &Arc<Self>, epoch: i32) -> Keeper {
         self.epoch.store(epoch, SeqCst);
         self.log.lock().assign_epoch(epoch).unwrap();
         self.archived.forget();
@@ -116,18 +116,18 @@ impl Node {
     }
 
     /// Appends as the leader, and returns the offset.
-    pub fn append(&self, batch: &[u8]) -> i64 {
+    pub(crate) fn append(&self, batch: &[u8]) -> i64 {
         let batch = Batch::parse(batch).unwrap();
         self.log.lock().append(&batch, Origin::Replication, self.epoch.load(SeqCst), 0).unwrap().base_offset
     }
 
     /// Advances the high watermark to the log end.
-    pub fn commit(&self) {
+    pub(crate) fn commit(&self) {
         self.high_watermark.store(self.reader().log_end_offset(), SeqCst);
     }
 
     /// Copies the leader's new records, and adopts its log start offset.
-    pub fn follow(&self, leader: &Node) {
+    pub(crate) fn follow(&self, leader: &Node) {
         let (source, mut log) = (leader.reader(), self.log.lock());
         if log.log_end_offset() < source.log_start_offset() {
             log.truncate_fully_and_start_at(source.log_start_offset(), 0).unwrap();
@@ -143,7 +143,7 @@ impl Node {
     }
 
     /// Handles DeleteRecords as the leader.
-    pub fn delete_records(&self, offset: i64) {
+    pub(crate) fn delete_records(&self, offset: i64) {
         if !self.remote().may_have_records(self.reader().log_start_offset()) {
             self.log.lock().delete_records(offset).unwrap();
         }
@@ -151,7 +151,7 @@ impl Node {
     }
 
     /// Compacts the log on disk.
-    pub fn clean(&self, now_ms: i64, keeps_tombstones: bool) {
+    pub(crate) fn clean(&self, now_ms: i64, keeps_tombstones: bool) {
         let (mut log, limits) =
             (self.log.lock(), CleanerLimits { map_bytes: 4096, ..CleanerLimits::default() });
         if let Some(task) = log.clean_task(now_ms, self.high_watermark.load(SeqCst)).unwrap() {
@@ -160,16 +160,16 @@ impl Node {
         }
     }
 
-    pub fn roll(&self) {
+    pub(crate) fn roll(&self) {
         self.log.lock().roll(0).unwrap();
     }
 
-    pub fn manifest(&self) -> Option<Arc<Manifest>> {
+    pub(crate) fn manifest(&self) -> Option<Arc<Manifest>> {
         self.archived.manifest().map(|(_, manifest)| manifest)
     }
 
     /// Returns the first offset that is visible to consumers.
-    pub fn start(&self) -> i64 {
+    pub(crate) fn start(&self) -> i64 {
         let (manifest, local_start) = (self.manifest().unwrap(), self.reader().log_start_offset());
         match manifest.segments.is_empty() {
             true => local_start.max(manifest.start).max(self.archived.wanted_start()),
@@ -178,7 +178,7 @@ impl Node {
     }
 
     /// Reads all records as a `read_committed` consumer, in fetches of `max_bytes`.
-    pub async fn consume(&self, max_bytes: usize) -> Vec<Record> {
+    pub(crate) async fn consume(&self, max_bytes: usize) -> Vec<Record> {
         let (reader, up_to) = (self.reader(), self.stable_end());
         let (mut offset, mut records, mut waits) = (self.start(), Vec::new(), 0);
         while offset < up_to {
@@ -313,7 +313,7 @@ impl LocalLog for Node {
 }
 
 /// Runs the leader's tiered storage task (`keeper`) until it has nothing left to upload, expire or compact.
-pub async fn settle(keeper: &mut Keeper, policy: &Policy) {
+pub(crate) async fn settle(keeper: &mut Keeper, policy: &Policy) {
     for _ in 0..1000 {
         let before = keeper.local.remote();
         match keeper.run_round(policy).await {
@@ -326,13 +326,13 @@ pub async fn settle(keeper: &mut Keeper, policy: &Policy) {
 }
 
 /// Returns the argument of [`Node::with_pages`] for a simulation. Most seeds get pages that short runs fill.
-pub fn page_entries(seed: u64) -> usize {
+pub(crate) fn page_entries(seed: u64) -> usize {
     [1, 1, 2, 1, 0][seed as usize % 5]
 }
 
 /// Checks that the folder has exactly the pages of its manifest and its history, besides those that were written
 /// for a head that may still come.
-pub async fn assert_no_orphaned_pages(bucket: &Bucket, folder: PartitionFolder) {
+pub(crate) async fn assert_no_orphaned_pages(bucket: &Bucket, folder: PartitionFolder) {
     let Some((mut manifest, _)) = Manifest::read_head(bucket, folder).await.unwrap() else { return };
     let (mut history, _) = History::read_head(bucket, folder).await.unwrap();
     PageStore::uncached(bucket, folder).load(&mut manifest, |_| true).await.unwrap();

@@ -8,9 +8,9 @@ use rand::{Rng as _, rngs::StdRng, seq::IndexedRandom as _};
 use crate::bucket::Bucket;
 
 /// The objects of a bucket at one time, by name.
-pub type Snapshot = BTreeMap<String, Bytes>;
+pub(crate) type Snapshot = BTreeMap<String, Bytes>;
 
-pub async fn snapshot(bucket: &Bucket) -> Snapshot {
+pub(crate) async fn snapshot(bucket: &Bucket) -> Snapshot {
     let mut objects = Snapshot::new();
     for entry in bucket.list("").await.unwrap() {
         objects.insert(entry.name.clone(), bucket.get(&entry.name).await.unwrap().0);
@@ -20,7 +20,7 @@ pub async fn snapshot(bucket: &Bucket) -> Snapshot {
 
 /// Returns a replica that has all changes up to the first of the `snapshots`, and a random subset of the later
 /// writes and deletions.
-pub async fn random_replica(snapshots: &[Snapshot], random: &mut StdRng) -> Bucket {
+pub(crate) async fn random_replica(snapshots: &[Snapshot], random: &mut StdRng) -> Bucket {
     let replica = Bucket::in_memory().at(&"s3://memory/replica".parse().unwrap()).unwrap();
     // The worst case has the newest lists, and none of the objects that they name.
     let (lists_are_first, percent) = (random.random_ratio(2, 3), *[0, 30, 70, 95].choose(random).unwrap());

@@ -9,7 +9,7 @@ use crate::{
 };
 
 /// The size of a record that makes a partition busy, in bytes.
-pub const LARGE: usize = 300_000;
+pub(crate) const LARGE: usize = 300_000;
 
 struct Leader {
     bucket: Bucket,
@@ -78,7 +78,7 @@ impl Leader {
     }
 }
 
-pub fn mark(node: &Arc<Node>) -> Mark {
+pub(crate) fn mark(node: &Arc<Node>) -> Mark {
     let offsets = node.start()..node.high_watermark.load(SeqCst);
     let bounds = || Some(Bounds::of(&node.log.lock(), offsets));
     Mark::new(&node.archived, node.clone(), Scope::Committed, bounds).unwrap()

@@ -36,7 +36,7 @@ pub(super) struct Fixture {
 
 impl Fixture {
     /// Creates brokers with the given disk sizes in GiB, and the topic `a`.
-    pub fn new(disks: &[u64], partitions: &[Partition]) -> Self {
+    pub(crate) fn new(disks: &[u64], partitions: &[Partition]) -> Self {
         let mut world = World::new(disks.len().try_into().unwrap());
         let cluster = world.cluster.clone().unwrap();
         // Use Kafka's defaults, which enable automatic preferred leader elections.
@@ -55,21 +55,21 @@ impl Fixture {
         Self { world, disks, loads, producers: BTreeMap::new(), silent: None }
     }
 
-    pub fn change_brokers(&mut self, change: impl Fn(i32, &mut Broker)) {
+    pub(crate) fn change_brokers(&mut self, change: impl Fn(i32, &mut Broker)) {
         for (id, mut broker) in self.world.brokers.clone() {
             change(id, &mut broker);
             self.world.set_broker(id, broker);
         }
     }
 
-    pub fn change_cluster(&mut self, change: impl FnOnce(&mut Cluster)) {
+    pub(crate) fn change_cluster(&mut self, change: impl FnOnce(&mut Cluster)) {
         let mut cluster = self.world.cluster.clone().unwrap();
         change(&mut cluster);
         self.world.set_cluster(Some(cluster));
     }
 
     /// Adds a broker with a disk of this size in GiB.
-    pub fn add_broker(&mut self, disk: u64) {
+    pub(crate) fn add_broker(&mut self, disk: u64) {
         let id = self.disks.len().try_into().unwrap();
         self.world.start(id, true);
         self.disks.insert(id, (disk * GIB, 0));
@@ -77,18 +77,18 @@ impl Fixture {
     }
 
     /// Runs a requested rebalance on a controller that knows nothing of earlier moves.
-    pub fn rebalance_with_new_operator(&mut self) {
+    pub(crate) fn rebalance_with_new_operator(&mut self) {
         self.world.restart_controller();
         self.world.controller.request_rebalance(Some("start"));
         self.pass(2);
         assert!(self.world.controller.summary().rebalance.unwrap().completed.is_some());
     }
 
-    pub fn states(&self) -> Vec<PartitionState> {
+    pub(crate) fn states(&self) -> Vec<PartitionState> {
         self.world.states("a")
     }
 
-    pub fn respond(&self, broker: i32) -> Response {
+    pub(crate) fn respond(&self, broker: i32) -> Response {
         let topic = self.world.id("a");
         let all = (0..).zip(self.states()).zip(&self.loads);
         let partitions: Vec<PartitionUsage> = all
@@ -121,7 +121,7 @@ impl Fixture {
     }
 
     /// Advances one minute and responds to the usage requests. Moves start but do not complete.
-    pub fn advance_and_report(&mut self) {
+    pub(crate) fn advance_and_report(&mut self) {
         // The controller asks the brokers for their load as soon as partition moves complete, so answer any
         // such requests before advancing the clock.
         self.respond_to_requests();
@@ -145,7 +145,7 @@ impl Fixture {
 
     /// Advances time by `minutes`, one minute per step. Partition moves complete in the step that starts
     /// them.
-    pub fn pass(&mut self, minutes: usize) {
+    pub(crate) fn pass(&mut self, minutes: usize) {
         for _ in 0..minutes {
             let before = self.moves().len();
             self.advance_and_report();
@@ -159,26 +159,26 @@ impl Fixture {
     }
 
     /// Returns the Events that describe moves.
-    pub fn moves(&self) -> Vec<String> {
+    pub(crate) fn moves(&self) -> Vec<String> {
         let moves = self.world.events.iter().filter(|event| MOVE_REASONS.contains(&event.reason));
         moves.map(|event| format!("{}: {}", event.reason, event.message)).collect()
     }
 
-    pub fn reason(&self) -> &'static str {
+    pub(crate) fn reason(&self) -> &'static str {
         self.world.controller.summary().balance.unwrap().reason.as_str()
     }
 
-    pub fn message(&self) -> String {
+    pub(crate) fn message(&self) -> String {
         self.world.controller.summary().balance.unwrap().message
     }
 
     /// Returns each broker's traffic, in MiB per second.
-    pub fn traffic(&self) -> Vec<u64> {
+    pub(crate) fn traffic(&self) -> Vec<u64> {
         self.disks.keys().map(|id| self.respond(*id).traffic / MIB).collect()
     }
 
     /// Returns each broker's disk usage, in percent.
-    pub fn percentages(&self) -> Vec<u64> {
+    pub(crate) fn percentages(&self) -> Vec<u64> {
         let states = self.states();
         let logs = |id: &i32| -> u64 {
             let here = states.iter().zip(&self.loads).filter(|(state, _)| state.replicas.contains(id));

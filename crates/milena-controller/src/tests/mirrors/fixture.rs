@@ -13,9 +13,9 @@ use milena_crds::{KafkaMirror, KafkaMirrorSpec, KafkaMirrorStatus, names};
 use crate::mirrors::{MirrorEvent, MirrorStep, Mirrors, Now, Reports, WantedMirror};
 use crate::tests::World;
 
-pub const NAME: &str = "old";
+pub(crate) const NAME: &str = "old";
 
-pub struct Fixture {
+pub(crate) struct Fixture {
     pub world: World,
     pub wanted: Vec<WantedMirror>,
     pub records: MirrorRecords,
@@ -24,7 +24,7 @@ pub struct Fixture {
     pub clock: Duration,
 }
 
-pub fn mirror(name: &str, topics: &[&str]) -> WantedMirror {
+pub(crate) fn mirror(name: &str, topics: &[&str]) -> WantedMirror {
     let spec = KafkaMirrorSpec {
         cluster: "demo".to_owned(),
         source: MirrorSource::default(),
@@ -42,7 +42,7 @@ pub fn mirror(name: &str, topics: &[&str]) -> WantedMirror {
 impl Fixture {
     /// Creates two brokers, the mirrored topic `orders` with two partitions, the coordinators' topics, and
     /// the local topic `own`.
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let mut fixture = Self {
             world: World::new(2),
             wanted: vec![mirror(NAME, &["orders*"])],
@@ -60,7 +60,7 @@ impl Fixture {
         fixture
     }
 
-    pub fn create_mirrored(&mut self, topic: &str, partitions: i32) {
+    pub(crate) fn create_mirrored(&mut self, topic: &str, partitions: i32) {
         let spec = milena_crds::KafkaTopicSpec { replicas: Some(2), ..World::spec(partitions) };
         self.world.create_with(topic, spec, None);
         self.world.change(topic, |topic| {
@@ -72,26 +72,26 @@ impl Fixture {
         });
     }
 
-    pub fn object(&mut self) -> &mut KafkaMirror {
+    pub(crate) fn object(&mut self) -> &mut KafkaMirror {
         Arc::make_mut(&mut self.wanted[0].object)
     }
 
-    pub fn set_serving(&mut self, serving: Serving, without_source: bool) {
+    pub(crate) fn set_serving(&mut self, serving: Serving, without_source: bool) {
         let event = (names::CUT_WITHOUT_SOURCE.to_owned(), without_source.to_string());
         self.object().spec.serving = serving;
         self.object().metadata.annotations = Some([event].into());
     }
 
-    pub fn plan(&self) -> &MirrorPlan {
+    pub(crate) fn plan(&self) -> &MirrorPlan {
         &self.records[NAME].plan
     }
 
-    pub fn now(&self) -> Now {
+    pub(crate) fn now(&self) -> Now {
         Now { monotonic: self.clock, wall: self.world.now }
     }
 
     /// Returns every partition with its topic name.
-    pub fn partitions(&self) -> Vec<(&str, PartitionKey, PartitionState)> {
+    pub(crate) fn partitions(&self) -> Vec<(&str, PartitionKey, PartitionState)> {
         let of_topic = |name: &String| {
             let topic_id = self.world.id(name);
             let all = self.world.controller.partitions(topic_id).into_iter();
@@ -105,13 +105,13 @@ impl Fixture {
     }
 
     /// Returns whether each partition of a topic follows the source.
-    pub fn flags(&self, topic: &str) -> Vec<bool> {
+    pub(crate) fn flags(&self, topic: &str) -> Vec<bool> {
         self.world.states(topic).iter().map(|state| state.mirror.is_some()).collect()
     }
 
     /// Returns reports in which every broker has applied the latest mirror plan, and all partitions are ready
     /// except those of the `late` topics.
-    pub fn reports(&self, late: &[&str]) -> Reports {
+    pub(crate) fn reports(&self, late: &[&str]) -> Reports {
         let report = |broker: i32| {
             let mut found = MirrorFindings::default();
             for (topic, key, state) in
@@ -129,7 +129,7 @@ impl Fixture {
     }
 
     /// Advances the mirror by one step and applies the results.
-    pub fn step(&mut self, reports: &Reports) -> MirrorStep {
+    pub(crate) fn step(&mut self, reports: &Reports) -> MirrorStep {
         let now = self.now();
         let step = self.rounds.step(&self.world.controller, &self.wanted, &self.records, reports, now);
         self.records = step.records.clone();
@@ -144,14 +144,14 @@ impl Fixture {
         step
     }
 
-    pub fn show_records(&mut self) {
+    pub(crate) fn show_records(&mut self) {
         let names = self.wanted.iter().filter_map(|mirror| mirror.object.metadata.name.as_deref());
         self.world.controller.apply_mirrors(&self.records, names);
     }
 
     /// Advances the mirror by `count` steps in which only the `late` topics are not ready, and returns the
     /// phase after each step.
-    pub fn steps(&mut self, count: usize, late: &[&str]) -> Vec<Phase> {
+    pub(crate) fn steps(&mut self, count: usize, late: &[&str]) -> Vec<Phase> {
         let mut step = |_| {
             self.step(&self.reports(late));
             self.plan().phase
@@ -159,12 +159,12 @@ impl Fixture {
         (0..count).map(&mut step).collect()
     }
 
-    pub fn status(&self) -> &KafkaMirrorStatus {
+    pub(crate) fn status(&self) -> &KafkaMirrorStatus {
         self.wanted[0].object.status.as_ref().unwrap()
     }
 
     /// Returns the reason and message of the `Ready` condition.
-    pub fn ready(&self) -> (&str, &str) {
+    pub(crate) fn ready(&self) -> (&str, &str) {
         let ready = &self.status().conditions[0];
         (&ready.reason, &ready.message)
     }

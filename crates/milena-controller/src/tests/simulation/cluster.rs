@@ -31,7 +31,7 @@ pub(super) struct Simulation {
 
 impl Simulation {
     /// Creates a cluster without load balancing.
-    pub fn new(brokers: i32, zones: &'static str) -> Self {
+    pub(crate) fn new(brokers: i32, zones: &'static str) -> Self {
         let (sizes, added, removed) = Default::default();
         let mut this =
             Self { world: World::new(0), zones, volume: 1 << 50, sizes, silent: None, added, removed };
@@ -42,7 +42,7 @@ impl Simulation {
         this
     }
 
-    pub fn change(&mut self, change: impl FnOnce(&mut Cluster)) {
+    pub(crate) fn change(&mut self, change: impl FnOnce(&mut Cluster)) {
         let mut cluster = self.world.cluster.clone().unwrap();
         self.removed.clear();
         change(&mut cluster);
@@ -50,7 +50,7 @@ impl Simulation {
     }
 
     /// Enables load balancing with tolerances that no load exceeds.
-    pub fn tolerate_any_load(&mut self) {
+    pub(crate) fn tolerate_any_load(&mut self) {
         self.change(|Cluster { balance, .. }| {
             (balance.enabled, balance.disk_tolerance_percent, balance.traffic_tolerance_percent) =
                 (true, 100, 200);
@@ -58,12 +58,12 @@ impl Simulation {
     }
 
     /// Returns the number of moves that load balancing has made.
-    pub fn balancing_moves(&self) -> usize {
+    pub(crate) fn balancing_moves(&self) -> usize {
         self.world.events.iter().filter(|event| MOVE_REASONS.contains(&event.reason)).count()
     }
 
     /// Asserts that the brokers' numbers of replicas and of preferred leaders each differ by at most 1.
-    pub fn assert_even_totals(&self) {
+    pub(crate) fn assert_even_totals(&self) {
         let shares =
             self.brokers().into_iter().map(|id| self.world.controller.inputs.chunks.load().share(id));
         let (replicas, leaders): (Vec<_>, Vec<_>) = shares.map(|it| (it.replicas, it.leaders)).unzip();
@@ -71,16 +71,16 @@ impl Simulation {
         assert!(is_even(&replicas) && is_even(&leaders), "replicas {replicas:?}, leaders {leaders:?}");
     }
 
-    pub fn zone(&self, broker: i32) -> char {
+    pub(crate) fn zone(&self, broker: i32) -> char {
         self.zones.as_bytes()[usize::try_from(broker).unwrap() % self.zones.len()].into()
     }
 
     /// Returns the brokers that should host partitions.
-    pub fn brokers(&self) -> Vec<i32> {
+    pub(crate) fn brokers(&self) -> Vec<i32> {
         self.world.cluster.as_ref().unwrap().eligible_brokers().collect()
     }
 
-    pub fn start(&mut self, id: i32) {
+    pub(crate) fn start(&mut self, id: i32) {
         self.removed.clear();
         self.world.start(id, true);
         let rack = Some(self.zone(id).to_string());
@@ -88,13 +88,13 @@ impl Simulation {
     }
 
     /// Adds running brokers, and returns their ids.
-    pub fn grow(&mut self, count: i32) -> Vec<i32> {
+    pub(crate) fn grow(&mut self, count: i32) -> Vec<i32> {
         let first = self.world.cluster.as_ref().unwrap().brokers;
         self.change(|cluster| cluster.brokers += count);
         (first..first + count).inspect(|id| self.start(*id)).collect()
     }
 
-    pub fn create(&mut self, name: &str, partitions: i32, replicas: i32, size: u64) {
+    pub(crate) fn create(&mut self, name: &str, partitions: i32, replicas: i32, size: u64) {
         self.world.create_with(
             name,
             KafkaTopicSpec { replicas: Some(replicas), ..World::spec(partitions) },
@@ -108,12 +108,12 @@ impl Simulation {
         self.sizes[&key.topic_id] / 10 * (5 + u64::try_from(key.partition).unwrap() * 7 % 11)
     }
 
-    pub fn states(&self) -> impl Iterator<Item = (PartitionKey, PartitionState)> {
+    pub(crate) fn states(&self) -> impl Iterator<Item = (PartitionKey, PartitionState)> {
         self.world.controller.inputs.chunks.states()
     }
 
     /// Returns the bytes on each broker. A replica that is being added or removed counts in full.
-    pub fn bytes(&self) -> BTreeMap<i32, u64> {
+    pub(crate) fn bytes(&self) -> BTreeMap<i32, u64> {
         let mut bytes: BTreeMap<i32, u64> = self.world.brokers.keys().map(|id| (*id, 0)).collect();
         for (key, state) in self.states() {
             state.replicas.iter().for_each(|id| *bytes.get_mut(id).unwrap() += self.size(key));
@@ -122,7 +122,7 @@ impl Simulation {
     }
 
     /// Responds to the usage requests, and returns whether there were any.
-    pub fn report(&mut self) -> bool {
+    pub(crate) fn report(&mut self) -> bool {
         let wanted = self.world.controller.wanted_usage();
         if wanted.is_empty() {
             return false;
@@ -152,7 +152,7 @@ impl Simulation {
     }
 
     /// Lets the controller and then the leaders act once. Returns whether anything happened.
-    pub fn round(&mut self) -> bool {
+    pub(crate) fn round(&mut self) -> bool {
         self.world.now += SignedDuration::from_millis(200);
         let is_idle = self.world.step();
         let running = self.world.controller.inputs.chunks.reassigning().clone();
@@ -193,13 +193,13 @@ impl Simulation {
     }
 
     /// Runs until nothing happens, and returns the bytes copied.
-    pub fn settle(&mut self) -> u64 {
+    pub(crate) fn settle(&mut self) -> u64 {
         self.run();
         std::mem::take(&mut self.added).iter().map(|(key, _)| self.size(*key)).sum()
     }
 
     /// Lets time pass, and returns the bytes copied.
-    pub fn wait(&mut self, minutes: usize) -> u64 {
+    pub(crate) fn wait(&mut self, minutes: usize) -> u64 {
         for _ in 0..minutes {
             self.world.now += SignedDuration::from_mins(1);
             self.run();
@@ -212,7 +212,7 @@ impl Simulation {
     }
 
     /// Asserts that each partition uses as many zones as it can, and that each topic is even within each zone.
-    pub fn assert_spread(&self) {
+    pub(crate) fn assert_spread(&self) {
         let brokers = self.brokers();
         let zones = |ids: &[i32]| ids.iter().map(|id| self.zone(*id)).collect::<BTreeSet<_>>();
         let all = zones(&brokers);
@@ -232,7 +232,7 @@ impl Simulation {
     }
 
     /// Returns by how many percent the stop of one broker can raise the leaderships of another.
-    pub fn worst_failover(&self) -> usize {
+    pub(crate) fn worst_failover(&self) -> usize {
         let mut inherited: BTreeMap<(i32, i32), usize> = BTreeMap::new();
         for (_, state) in self.states() {
             *inherited.entry((state.replicas[0], state.replicas[1])).or_default() += 1;

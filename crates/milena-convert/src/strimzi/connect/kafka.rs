@@ -11,7 +11,7 @@ use crate::{
 
 /// Builds the connection fields of the spec. A Strimzi cluster becomes a KafkaCluster reference. Any other
 /// cluster keeps its address, and its authentication goes into `config`.
-pub fn convert<'a>(
+pub(crate) fn convert<'a>(
     conversion: &Conversion<'a>,
     connect: &Object<'a>,
     address: &str,

@@ -6,7 +6,7 @@ use super::{Group, State};
 impl<R> Group<R> {
     /// Describes the group for DescribeGroups.
     #[must_use]
-    pub fn describe(&self) -> Description {
+    pub(crate) fn describe(&self) -> Description {
         // During a rebalance the members have not agreed on a protocol.
         let protocol = self.protocol_name.as_deref().filter(|_| self.state == State::Stable);
         Description {
@@ -19,7 +19,7 @@ impl<R> Group<R> {
 
     /// Returns the protocol type, which is empty if no member has ever joined.
     #[must_use]
-    pub fn protocol_type(&self) -> &str {
+    pub(crate) fn protocol_type(&self) -> &str {
         self.protocol_type.as_deref().unwrap_or_default()
     }
 }

@@ -26,7 +26,7 @@ impl Assignor {
 
     /// Returns Kafka's name for the assignor.
     #[must_use]
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Uniform => "uniform",
             Self::Range => "range",
@@ -41,7 +41,7 @@ impl Assignor {
 
     /// Computes the target assignments, in the order of `group.members`.
     #[must_use]
-    pub fn assign(self, group: &AssignorGroup) -> Vec<Partitions> {
+    pub(crate) fn assign(self, group: &AssignorGroup) -> Vec<Partitions> {
         match (self, group.subscriptions.as_slice()) {
             (Self::Range, _) => range::assign(group),
             (Self::Uniform, [topics]) => uniform::assign(topics, &group.members),

@@ -182,7 +182,7 @@ impl Migration {
     /// Kafka's default.
     pub const BOTH: Self = Self { to_consumer: true, to_classic: true };
     /// The `disabled` policy: a group with members never changes its protocol.
-    pub const NONE: Self = Self { to_consumer: false, to_classic: false };
+    pub(crate) const NONE: Self = Self { to_consumer: false, to_classic: false };
 
     /// Parses Kafka's name for a policy.
     #[must_use]

@@ -121,14 +121,6 @@ impl<R> Coordinator<R> {
                 || self.undecided.has_group(group_id))
     }
 
-    /// Returns a row for each committed offset of a group: topic, partition, offset, and the time when the
-    /// group first committed that offset.
-    #[must_use]
-    pub fn offsets_reached(&self, group_id: &str) -> Vec<(String, i32, i64, i64)> {
-        let rows = self.offsets_with_intervals(group_id).into_iter();
-        rows.map(|(topic, partition, offset, time, _)| (topic, partition, offset, time)).collect()
-    }
-
     /// Returns a row for each committed offset of a group: topic, partition, offset, the time when the offset
     /// was first committed, and the usual interval between commits in milliseconds (0 if unknown).
     #[must_use]

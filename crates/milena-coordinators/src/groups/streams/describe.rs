@@ -11,7 +11,7 @@ use crate::groups::log::streams::MemberState;
 impl<R> Group<R> {
     /// Returns Kafka's name for the group's state.
     #[must_use]
-    pub fn state_name(&self) -> &'static str {
+    pub(crate) fn state_name(&self) -> &'static str {
         let target_epoch = self.state.target_epoch();
         let mut members = self.state.members.values().map(|member| &member.current);
         match () {

@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 
 use super::*;
-use crate::transactions::{Anchor, Config, LAST_EPOCH, Mirroring, Replay, record, safeguards::Safeguards};
+use crate::transactions::{
+    Anchor, Config, Mirroring, Replay, record, safeguards::Safeguards, transaction::LAST_EPOCH,
+};
 use crate::{LogRecord, Machine, Replay as _};
 
 const ID: &str = "id";

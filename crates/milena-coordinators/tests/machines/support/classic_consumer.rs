@@ -13,7 +13,7 @@ use uuid::Uuid;
 use super::{TopicList, World};
 
 #[derive(Debug, Default)]
-pub struct Classic {
+pub(crate) struct Classic {
     step: Step,
     generation: i32,
     is_lost: bool,
@@ -29,7 +29,7 @@ enum Step {
 }
 
 /// The protocol-independent state of the consumer.
-pub struct Client<'a> {
+pub(crate) struct Client<'a> {
     pub name: &'a str,
     pub instance: Option<&'a str>,
     pub member_id: &'a str,
@@ -38,23 +38,23 @@ pub struct Client<'a> {
 }
 
 impl Classic {
-    pub fn join_again(&mut self) {
+    pub(crate) fn join_again(&mut self) {
         self.step = Step::Join;
     }
 
     /// Returns whether the consumer has received its assignment.
-    pub fn is_member(&self) -> bool {
+    pub(crate) fn is_member(&self) -> bool {
         self.step == Step::Stable
     }
 
     /// Returns whether the consumer has learned that it is no longer a member.
-    pub fn is_lost(&self) -> bool {
+    pub(crate) fn is_lost(&self) -> bool {
         self.is_lost
     }
 
     /// Sends the consumer's next request. Returns true if the response will be delivered later, through
     /// `on_response`.
-    pub fn act(&mut self, client: Client<'_>, token: u64, world: &mut World<u64>) -> bool {
+    pub(crate) fn act(&mut self, client: Client<'_>, token: u64, world: &mut World<u64>) -> bool {
         let (group_id, member_id) = ("g".to_owned(), client.member_id.to_owned());
         let group_instance_id = client.instance.map(str::to_owned);
         match self.step.clone() {
@@ -107,7 +107,7 @@ impl Classic {
     }
 
     /// Handles a response and returns the assignment, if it has one.
-    pub fn on_response(
+    pub(crate) fn on_response(
         &mut self,
         response: Response,
         member_id: &mut String,
@@ -174,7 +174,7 @@ fn put_text(out: &mut BytesMut, text: &str) {
 }
 
 /// Encodes a `ConsumerProtocolSubscription` of version 1.
-pub fn subscription(topics: &BTreeSet<String>) -> Bytes {
+pub(crate) fn subscription(topics: &BTreeSet<String>) -> Bytes {
     let mut out = BytesMut::new();
     out.put_i16(1);
     out.put_i32(i32::try_from(topics.len()).unwrap());
@@ -185,7 +185,7 @@ pub fn subscription(topics: &BTreeSet<String>) -> Bytes {
 }
 
 /// Encodes a `ConsumerProtocolAssignment` of version 1.
-pub fn assignment(share: Option<&BTreeMap<&str, Vec<i32>>>) -> Bytes {
+pub(crate) fn assignment(share: Option<&BTreeMap<&str, Vec<i32>>>) -> Bytes {
     let mut out = BytesMut::new();
     out.put_i16(1);
     out.put_i32(i32::try_from(share.map_or(0, BTreeMap::len)).unwrap());

@@ -51,7 +51,7 @@ struct Tasks {
 }
 
 #[derive(Default)]
-pub struct Broker {
+pub(crate) struct Broker {
     image: ClusterImage,
     logs: HashMap<Key, Log>,
     tasks: BTreeMap<String, Tasks>,
@@ -98,13 +98,13 @@ fn compare_logs(ours: &Log, theirs: &Log) -> Comparison {
 }
 
 impl Broker {
-    pub fn restart(&mut self, store: &Store) {
+    pub(crate) fn restart(&mut self, store: &Store) {
         self.tasks.clear();
         self.see_topics(store);
         self.see_plans(store);
     }
 
-    pub fn see_plans(&mut self, store: &Store) {
+    pub(crate) fn see_plans(&mut self, store: &Store) {
         self.image.mirrors = store.image().mirrors.clone();
         self.tasks.retain(|name, _| self.image.mirrors.contains_key(name));
         for (name, plan) in self.image.mirrors.iter() {
@@ -118,7 +118,7 @@ impl Broker {
 
     /// Loads the latest topic metadata. If a topic was cut over to this cluster and the new metadata no
     /// longer names its source, the previously known source is kept, as in a real broker.
-    pub fn see_topics(&mut self, store: &Store) {
+    pub(crate) fn see_topics(&mut self, store: &Store) {
         let mut image =
             ClusterImage { mirrors: self.image.mirrors.clone(), ..store.image().as_ref().clone() };
         for old in self.image.topics.values().filter(|old| old.is_cut_over()) {
@@ -131,23 +131,23 @@ impl Broker {
         self.image = image;
     }
 
-    pub fn has_seen_mirror(&self, topic: &str) -> bool {
+    pub(crate) fn has_seen_mirror(&self, topic: &str) -> bool {
         self.seen.contains(topic)
     }
 
-    pub fn cut_over_topics(&self) -> impl Iterator<Item = Uuid> {
+    pub(crate) fn cut_over_topics(&self) -> impl Iterator<Item = Uuid> {
         let is_local = |topic: &Topic| topic.partitions.iter().flatten().all(|state| state.mirror.is_none());
         self.image.topics.values().filter(move |it| it.is_cut_over() && is_local(it)).map(|topic| topic.id)
     }
 
-    pub fn records_of(&self, is_wanted: impl Fn(Uuid) -> bool) -> BTreeSet<u64> {
+    pub(crate) fn records_of(&self, is_wanted: impl Fn(Uuid) -> bool) -> BTreeSet<u64> {
         let logs = self.logs.iter().filter(|((id, _), _)| is_wanted(*id));
         logs.flat_map(|(_, log)| &log.records[log.start..]).copied().collect()
     }
 
     /// Returns the token with which a user confirms that topics missing at the source may be deleted here.
     /// Like a user, this copies the token from the message of the mirror's `SourceLostTopics` problem.
-    pub fn deletion_token(&self, mirror: &str) -> Option<String> {
+    pub(crate) fn deletion_token(&self, mirror: &str) -> Option<String> {
         let (_, report) = self.tasks.get(mirror)?.compared.as_ref()?;
         let trouble = report.troubles.iter().find(|trouble| trouble.reason == "SourceLostTopics")?;
         trouble.message.rsplit('"').nth(1).map(str::to_owned)
@@ -173,7 +173,7 @@ impl Broker {
         self.image.topics.values().flat_map(|it| (0..PARTITIONS).map(|index| (it.clone(), index))).collect()
     }
 
-    pub fn fetch(&mut self, source: &Source, ledger: &mut Ledger) {
+    pub(crate) fn fetch(&mut self, source: &Source, ledger: &mut Ledger) {
         for (topic, index) in self.partitions() {
             if self.is_fetching(source, &topic, index) {
                 let log = source_log(source, &topic, index);
@@ -184,7 +184,7 @@ impl Broker {
         }
     }
 
-    pub fn produce(&mut self, name: &str, index: i32, source: &mut Source, ledger: &mut Ledger) {
+    pub(crate) fn produce(&mut self, name: &str, index: i32, source: &mut Source, ledger: &mut Ledger) {
         let Some(topic) = self.image.topic(name).cloned() else { return };
         let (key, record) = ((topic.id, index), ledger.new_record());
         if self.is_fetching(source, &topic, index) {
@@ -198,7 +198,7 @@ impl Broker {
         }
     }
 
-    pub fn compare_claims(&mut self, source: &Source) {
+    pub(crate) fn compare_claims(&mut self, source: &Source) {
         let (image, listing) = (self.image.clone(), Listing::of(&metadata(source, None)));
         for (topic, index) in self.partitions() {
             let state = topic.partition(index).unwrap();
@@ -221,7 +221,7 @@ impl Broker {
         }
     }
 
-    pub fn compare_topics(&mut self, source: &Source, store: &mut Store, ledger: &mut Ledger) {
+    pub(crate) fn compare_topics(&mut self, source: &Source, store: &mut Store, ledger: &mut Ledger) {
         for plan in self.image.mirrors.clone().values() {
             let report = match plan.phase {
                 Phase::Here | Phase::Returning => MirrorFindings::default(),
@@ -297,7 +297,7 @@ impl Broker {
         report
     }
 
-    pub fn reports(&self, source: &Source) -> Vec<MirrorReport> {
+    pub(crate) fn reports(&self, source: &Source) -> Vec<MirrorReport> {
         let report = |(name, tasks): (&String, &Tasks)| {
             let plan = &self.image.mirrors[name];
             let is_current =

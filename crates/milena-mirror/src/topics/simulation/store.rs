@@ -19,13 +19,13 @@ use super::{Ledger, PARTITIONS};
 
 /// A simulated etcd backup of the KafkaTopics and KafkaMirrors. It omits partition states, because after a
 /// restore the newest states are recovered from the brokers (safety rule 13).
-pub struct Backup {
+pub(crate) struct Backup {
     topics: BTreeMap<String, KafkaTopic>,
     mirrors: BTreeMap<String, Arc<KafkaMirror>>,
     records: MirrorRecords,
 }
 
-pub struct Store {
+pub(crate) struct Store {
     pub records: MirrorRecords,
     pub clock: Duration,
     topics: BTreeMap<String, KafkaTopic>,
@@ -41,7 +41,7 @@ pub struct Store {
 }
 
 impl Store {
-    pub fn new(keeps_source_in_step: bool) -> Store {
+    pub(crate) fn new(keeps_source_in_step: bool) -> Store {
         let mut store = Store {
             records: MirrorRecords::new(),
             clock: Duration::ZERO,
@@ -60,7 +60,7 @@ impl Store {
         store
     }
 
-    pub fn image(&self) -> Arc<ClusterImage> {
+    pub(crate) fn image(&self) -> Arc<ClusterImage> {
         self.assembler.image()
     }
 
@@ -71,7 +71,7 @@ impl Store {
 
     /// Simulates a broker restart. The broker gets a new broker epoch, which raises the leader epochs of its
     /// partitions.
-    pub fn restart_broker(&mut self) {
+    pub(crate) fn restart_broker(&mut self) {
         let broker = Broker {
             liveness: Liveness::Alive,
             epoch: self.next_number().into(),
@@ -89,11 +89,11 @@ impl Store {
         self.settle();
     }
 
-    pub fn restart_operator(&mut self) {
+    pub(crate) fn restart_operator(&mut self) {
         self.rounds = Mirrors::default();
     }
 
-    pub fn create_topic(&mut self, name: &str, mirrored: Option<&Mirrored>) {
+    pub(crate) fn create_topic(&mut self, name: &str, mirrored: Option<&Mirrored>) {
         if self.topics.contains_key(name) {
             return;
         }
@@ -121,13 +121,13 @@ impl Store {
         self.topics.values().find(|topic| topic.topic_id() == Some(id)).cloned()
     }
 
-    pub fn assign_to_mirror(&mut self, id: Uuid, mirrored: &Mirrored) {
+    pub(crate) fn assign_to_mirror(&mut self, id: Uuid, mirrored: &Mirrored) {
         let Some(mut topic) = self.find(id) else { return };
         topic.metadata.annotations.get_or_insert_default().extend(mirrored.annotations());
         self.put_topic(topic);
     }
 
-    pub fn soft_delete(&mut self, id: Uuid) {
+    pub(crate) fn soft_delete(&mut self, id: Uuid) {
         let Some(topic) = self.find(id) else { return };
         self.topics.remove(topic.topic_name());
         self.controller.remove_topic(topic.topic_name(), Removal::Seen);
@@ -136,7 +136,7 @@ impl Store {
     }
 
     /// Creates a mirror with the default patterns and `serving: Source`.
-    pub fn create_mirror(&mut self, name: &str) {
+    pub(crate) fn create_mirror(&mut self, name: &str) {
         let spec = r#"{"cluster": "demo", "source": {"bootstrapServers": "source:9092"}}"#;
         let spec: KafkaMirrorSpec = serde_json::from_str(spec).unwrap();
         let mut mirror = KafkaMirror::new(name, spec);
@@ -145,29 +145,29 @@ impl Store {
         self.mirrors.entry(name.to_owned()).or_insert(Arc::new(mirror));
     }
 
-    pub fn delete_mirror(&mut self, name: &str) {
+    pub(crate) fn delete_mirror(&mut self, name: &str) {
         self.mirrors.remove(name);
     }
 
-    pub fn change_mirror(&mut self, name: &str, change: impl FnOnce(&mut KafkaMirror)) {
+    pub(crate) fn change_mirror(&mut self, name: &str, change: impl FnOnce(&mut KafkaMirror)) {
         if let Some(mirror) = self.mirrors.get_mut(name) {
             change(Arc::make_mut(mirror));
         }
     }
 
-    pub fn annotate(&mut self, name: &str, key: &str, value: &str) {
+    pub(crate) fn annotate(&mut self, name: &str, key: &str, value: &str) {
         self.change_mirror(name, |mirror| {
             mirror.metadata.annotations.get_or_insert_default().insert(key.to_owned(), value.to_owned());
         });
     }
 
-    pub fn back_up(&self) -> Backup {
+    pub(crate) fn back_up(&self) -> Backup {
         Backup { topics: self.topics.clone(), mirrors: self.mirrors.clone(), records: self.records.clone() }
     }
 
     /// Restores the KafkaMirrors, their stored state and the KafkaTopics' annotations from a backup. Drops
     /// the operator's pending writes, because they were sent to the API server as it was before the restore.
-    pub fn restore(&mut self, backup: &Backup) {
+    pub(crate) fn restore(&mut self, backup: &Backup) {
         (self.mirrors, self.records) = (backup.mirrors.clone(), backup.records.clone());
         for old in backup.topics.values() {
             if let Some(mut topic) = old.topic_id().and_then(|id| self.find(id)) {
@@ -180,7 +180,7 @@ impl Store {
         self.show_records();
     }
 
-    pub fn step_mirrors(&mut self, reports: Vec<MirrorReport>, ledger: &mut Ledger) {
+    pub(crate) fn step_mirrors(&mut self, reports: Vec<MirrorReport>, ledger: &mut Ledger) {
         self.clock += Duration::from_millis(500);
         let wanted = |object: &Arc<KafkaMirror>| WantedMirror {
             object: object.clone(),
@@ -198,7 +198,7 @@ impl Store {
     /// Applies pending writes that start or stop the mirroring of partitions. If `is_prompt` is set, applies
     /// all writes that the operator decided on most recently. Otherwise simulates a delayed write, by
     /// applying just one of the oldest.
-    pub fn write_switches(&mut self, is_prompt: bool) {
+    pub(crate) fn write_switches(&mut self, is_prompt: bool) {
         let switches = if is_prompt {
             self.switches.pop().unwrap_or_default()
         } else {

@@ -17,11 +17,11 @@ use crate::{
 };
 
 impl Run {
-    pub fn describe_at_source(&mut self, id: Name) -> Result<Option<SourceTransaction>> {
+    pub(crate) fn describe_at_source(&mut self, id: Name) -> Result<Option<SourceTransaction>> {
         self.call(|source| Ok(source.describe(id)))
     }
 
-    pub fn anchor(&mut self, id: Name, request: &Add) -> Result {
+    pub(crate) fn anchor(&mut self, id: Name, request: &Add) -> Result {
         let (here, producer) = (self.target.describe(id), request.producer);
         let Some(missing) = MissingAnchor::of(here.as_ref(), request, false, is_mirrored) else {
             return Ok(());
@@ -46,7 +46,7 @@ impl Run {
         Ok(())
     }
 
-    pub fn check_same_transaction(&mut self, id: Name, producer: Producer) -> Result {
+    pub(crate) fn check_same_transaction(&mut self, id: Name, producer: Producer) -> Result {
         let Some(here) = self.target.describe(id).filter(|here| here.producer == producer) else {
             return Ok(());
         };
@@ -63,7 +63,7 @@ impl Run {
         }
     }
 
-    pub fn check_abort(&mut self, id: Name, here: &Transaction) -> Result {
+    pub(crate) fn check_abort(&mut self, id: Name, here: &Transaction) -> Result {
         if blocks_abort(self.blank_outcome(id, here)?) { Err(UNAVAILABLE) } else { Ok(()) }
     }
 
@@ -74,7 +74,7 @@ impl Run {
         Ok(self.describe_at_source(id)?.and_then(|there| there.latest_outcome_of(here.producer)))
     }
 
-    pub fn follow_anchor(&mut self, id: Name) -> Result {
+    pub(crate) fn follow_anchor(&mut self, id: Name) -> Result {
         let anchored = self.target.describe(id).filter(|here| here.anchor.is_some() && !here.is_in_doubt);
         let Some(here) = anchored else { return Ok(()) };
         let token = anchor_token(&here);
@@ -97,14 +97,14 @@ impl Run {
     }
 
     /// Fails with a retriable error if there was a transaction to end.
-    pub fn apply(&mut self, ending: Option<Ending>, before: &Transaction) -> Result {
+    pub(crate) fn apply(&mut self, ending: Option<Ending>, before: &Transaction) -> Result {
         let Some(ending) = ending else { return Ok(()) };
         let (ending, stage) = (self.note(ending), self.stage());
         self.target.act(|here, now_ms, effects| ending.apply(here, before, stage, (), now_ms, effects));
         Err(BUSY)
     }
 
-    pub fn prepare_init(&mut self, id: Name, caller: Option<Producer>) -> Result {
+    pub(crate) fn prepare_init(&mut self, id: Name, caller: Option<Producer>) -> Result {
         if let Some(own) = self.target.describe(id).filter(|here| init_gives_up(here, caller)) {
             self.check_abort(id, &own)?;
             self.reach("blank anchor given up");
@@ -121,7 +121,7 @@ impl Run {
         Ok(())
     }
 
-    pub fn anchored_outcome(&mut self, id: Name, here: &Transaction) -> Result<SourceOutcome> {
+    pub(crate) fn anchored_outcome(&mut self, id: Name, here: &Transaction) -> Result<SourceOutcome> {
         let Some(anchor) = here.usable_anchor() else { return Ok(SourceOutcome::Unknown) };
         let described =
             self.describe_at_source(id)?.and_then(|there| there.outcome_of(here.producer, anchor));

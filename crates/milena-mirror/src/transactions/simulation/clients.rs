@@ -7,7 +7,7 @@ use rand::Rng as _;
 use super::{BUSY, Faults, LOCAL, Name, Run, TOPICS, UNAVAILABLE};
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub enum Request {
+pub(crate) enum Request {
     Init(Option<Producer>),
     Add(Name),
     Produce(Name),
@@ -15,7 +15,7 @@ pub enum Request {
 }
 
 #[derive(Clone, Copy, Debug)]
-pub struct Client {
+pub(crate) struct Client {
     pub id: Name,
     pub producer: Producer,
     /// The number of the current transaction, which its records carry.
@@ -28,14 +28,14 @@ pub struct Client {
 }
 
 impl Client {
-    pub fn new(id: Name) -> Client {
+    pub(crate) fn new(id: Name) -> Client {
         let producer = Producer { id: -1, epoch: -1 };
         Client { id, producer, number: 0, next: Request::Init(None), is_direct: false, is_zombie: false }
     }
 }
 
 impl Run {
-    pub fn step_client(&mut self) {
+    pub(crate) fn step_client(&mut self) {
         if self.plan.phase == Phase::Holding {
             return;
         }
@@ -63,7 +63,7 @@ impl Run {
     }
 
     /// Sends a client's next request, and puts the client back unless it has stopped.
-    pub fn send(&mut self, mut client: Client) {
+    pub(crate) fn send(&mut self, mut client: Client) {
         if client.is_direct && matches!(client.next, Request::Add(LOCAL) | Request::Produce(LOCAL)) {
             client.next = Request::End { is_commit: false };
         }

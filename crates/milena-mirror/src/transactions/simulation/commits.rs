@@ -19,7 +19,7 @@ use crate::{
 
 impl Run {
     /// Does the mirror's periodic work for a transaction that waits for the source.
-    pub fn recover(&mut self, id: Name) {
+    pub(crate) fn recover(&mut self, id: Name) {
         let Some(here) = self.target.describe(id) else { return };
         self.trace(("recover", id));
         if here.is_in_doubt {
@@ -31,7 +31,7 @@ impl Run {
         }
     }
 
-    pub fn commit(&mut self, id: Name, request: End) -> Response {
+    pub(crate) fn commit(&mut self, id: Name, request: End) -> Response {
         self.target.ask(|here, now_ms, effects| here.begin_commit(&request, (), now_ms, effects))?;
         let error = match self.commit_at_source(id, &request) {
             Err(error) if is_not_open(error.code()) => error,
@@ -52,7 +52,7 @@ impl Run {
         Err(BUSY)
     }
 
-    pub fn resolve_commit(&mut self, id: Name) -> Result {
+    pub(crate) fn resolve_commit(&mut self, id: Name) -> Result {
         let Some(here) = self.target.describe(id).filter(|here| here.is_in_doubt) else { return Ok(()) };
         self.prolong_outage(id);
         let end = self.commit_request(id, here.producer, here.generation);
@@ -87,7 +87,7 @@ impl Run {
         Ok(next_producer(end.producer, next))
     }
 
-    pub fn abort_at_source(&mut self, id: Name, producer: Producer, generation: Generation) -> Result {
+    pub(crate) fn abort_at_source(&mut self, id: Name, producer: Producer, generation: Generation) -> Result {
         match self.call(|source| source.end(id, producer, false, generation)) {
             Err(error) if !is_not_open(error.code()) => Err(error),
             _ => Ok(()),

@@ -34,7 +34,7 @@ use crate::{
 
 /// One cutover attempt.
 #[derive(Default)]
-pub struct Round {
+pub(crate) struct Round {
     pub is_coordinator_ready: bool,
     /// The final log end offset and the placeholders of each partition that is ready.
     ready: BTreeMap<Name, (i64, Vec<Placeholder>)>,
@@ -55,7 +55,7 @@ fn listed(id: Name, producer: Producer, state: State) -> OpenTransaction {
 }
 
 impl Run {
-    pub fn fetch(&mut self, topic: Name, max_batches: usize) {
+    pub(crate) fn fetch(&mut self, topic: Name, max_batches: usize) {
         if self.target.is_cut_over {
             return;
         }
@@ -75,7 +75,7 @@ impl Run {
     }
 
     /// Compares a transactional id with the source. Fails if the id delays a cutover.
-    pub fn follow_id(&mut self, id: Name) -> Result {
+    pub(crate) fn follow_id(&mut self, id: Name) -> Result {
         let (stage, here) = (self.stage(), self.target.describe(id));
         let known = here.as_ref().map(|here| here.producer);
         let open = here.filter(|here| involves_source(here, is_mirrored));
@@ -113,7 +113,7 @@ impl Run {
         }
     }
 
-    pub fn probe_producer(&mut self, id: Name, known: Producer) -> Result {
+    pub(crate) fn probe_producer(&mut self, id: Name, known: Producer) -> Result {
         let response = self.call(|source| source.end(id, known, false, Generation::First));
         self.trace(("probe", id, response));
         match response {
@@ -134,13 +134,13 @@ impl Run {
         (self.plan.phase, self.round) = (self.note(phase), Round::default());
     }
 
-    pub fn abandon_round(&mut self) {
+    pub(crate) fn abandon_round(&mut self) {
         if !self.target.is_cut_over {
             self.enter(Phase::Following);
         }
     }
 
-    pub fn step_cutover(&mut self, topic: Name) {
+    pub(crate) fn step_cutover(&mut self, topic: Name) {
         match self.plan.phase {
             Phase::Here | Phase::Returning => {}
             Phase::Following => self.enter(Phase::Draining),
@@ -245,7 +245,7 @@ impl Run {
     }
 
     /// Ends the carried transactions at the source, after they have ended at the target.
-    pub fn write_back(&mut self) {
+    pub(crate) fn write_back(&mut self) {
         let mut partitions = Vec::new();
         for (topic, (end, placeholders)) in std::mem::take(&mut self.round.ready) {
             let mut all: Vec<_> = placeholders.into_iter().map(|one| Carried::new(one, false)).collect();

@@ -7,7 +7,7 @@ use milena_coordinators::transactions::Producer;
 use crate::records::LogProducer;
 
 #[derive(Clone, Copy, Debug)]
-pub enum Content {
+pub(crate) enum Content {
     /// A record of the client transaction with this number.
     Record(usize),
     Marker {
@@ -16,7 +16,7 @@ pub enum Content {
 }
 
 #[derive(Clone, Copy, Debug)]
-pub struct Batch {
+pub(crate) struct Batch {
     pub offset: i64,
     pub producer: Producer,
     pub content: Content,
@@ -25,7 +25,7 @@ pub struct Batch {
 }
 
 impl Batch {
-    pub fn marker(&self) -> Option<bool> {
+    pub(crate) fn marker(&self) -> Option<bool> {
         match self.content {
             Content::Record(_) => None,
             Content::Marker { is_commit } => Some(is_commit),
@@ -34,17 +34,17 @@ impl Batch {
 }
 
 #[derive(Default)]
-pub struct Log {
+pub(crate) struct Log {
     batches: Vec<Batch>,
     pub producers: BTreeMap<i64, LogProducer>,
 }
 
 impl Log {
-    pub fn end(&self) -> i64 {
+    pub(crate) fn end(&self) -> i64 {
         self.batches.len().try_into().unwrap()
     }
 
-    pub fn append(&mut self, producer: Producer, content: Content) {
+    pub(crate) fn append(&mut self, producer: Producer, content: Content) {
         let batch = Batch { offset: self.end(), producer, content, is_removed: false };
         let open_from = self.producers.get(&producer.id).and_then(|known| known.open_from);
         let open_from = batch.marker().is_none().then_some(open_from.unwrap_or(batch.offset));
@@ -53,22 +53,22 @@ impl Log {
     }
 
     /// Returns the id and epoch of a producer that has an open transaction in the log.
-    pub fn open_producer(&self, id: i64) -> Option<Producer> {
+    pub(crate) fn open_producer(&self, id: i64) -> Option<Producer> {
         self.producers.get(&id).filter(|one| one.open_from.is_some()).map(|one| one.producer)
     }
 
     /// Returns the batches from `offset` on, including those that were removed.
-    pub fn history(&self, offset: i64) -> &[Batch] {
+    pub(crate) fn history(&self, offset: i64) -> &[Batch] {
         &self.batches[usize::try_from(offset).unwrap()..]
     }
 
-    pub fn read(&self, offset: i64) -> Vec<Batch> {
+    pub(crate) fn read(&self, offset: i64) -> Vec<Batch> {
         self.history(offset).iter().filter(|batch| !batch.is_removed).copied().collect()
     }
 
     /// Removes batches below `end` and the last stable offset. Compaction keeps every third batch, and
     /// the marker of each transaction that still has a record.
-    pub fn clean(&mut self, end: i64, is_compaction: bool) {
+    pub(crate) fn clean(&mut self, end: i64, is_compaction: bool) {
         let end = self.producers.values().filter_map(|one| one.open_from).fold(end, i64::min);
         let mut with_records = BTreeSet::new();
         for batch in self.batches.iter_mut().filter(|batch| batch.offset < end) {
@@ -82,7 +82,7 @@ impl Log {
 
     /// Returns each record's transaction number, and whether a `read_committed` consumer gets the record.
     /// That is `None` while the transaction is open.
-    pub fn outcomes(&self) -> Vec<(usize, Option<bool>)> {
+    pub(crate) fn outcomes(&self) -> Vec<(usize, Option<bool>)> {
         let (mut next_markers, mut outcomes) = (BTreeMap::new(), Vec::new());
         for batch in self.batches.iter().rev() {
             match batch.content {

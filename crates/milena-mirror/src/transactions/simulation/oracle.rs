@@ -8,7 +8,7 @@ use super::{Faults, IDS, LOCAL, MIRRORED, Name, OFFSETS_TOPIC, Run, source::Vend
 
 /// The clients' requests and responses. Client transactions are numbered.
 #[derive(Default)]
-pub struct Ledger {
+pub(crate) struct Ledger {
     pub transactions: usize,
     pub commits_requested: BTreeSet<usize>,
     pub commits_acknowledged: BTreeSet<usize>,
@@ -20,7 +20,7 @@ pub struct Ledger {
 
 impl Run {
     /// Checks that every transaction has ended, with one outcome that agrees with its client.
-    pub fn check_outcomes(&self) {
+    pub(crate) fn check_outcomes(&self) {
         let mut outcomes = BTreeMap::new();
         for topic in MIRRORED.into_iter().chain([LOCAL]) {
             for (number, outcome) in self.target.logs[topic].outcomes() {
@@ -55,7 +55,7 @@ impl Run {
     }
 
     /// Checks, before the cutover, that the target ends transactions as the source ends their group offsets.
-    pub fn check_copied_offsets(&self) {
+    pub(crate) fn check_copied_offsets(&self) {
         let at_source = BTreeMap::from_iter(self.source.logs[OFFSETS_TOPIC].outcomes());
         let differing = |topic: Name| {
             let outcomes = self.target.logs[topic].outcomes().into_iter();
@@ -84,7 +84,7 @@ impl Run {
     }
 
     /// Lists a transaction in the status, and checks that the mirror had a reason to ask the user.
-    pub fn report_unknown(&mut self, id: Name, here: &Transaction, token: String) {
+    pub(crate) fn report_unknown(&mut self, id: Name, here: &Transaction, token: String) {
         let has_marker = MIRRORED.iter().any(|topic| {
             here.anchor
                 .as_ref()
@@ -99,7 +99,7 @@ impl Run {
     }
 
     /// Checks that write-back reports a conflict exactly if a record has different outcomes in the clusters.
-    pub fn check_write_back(&mut self, topic: Name, reserved_end: i64, has_conflict: bool) {
+    pub(crate) fn check_write_back(&mut self, topic: Name, reserved_end: i64, has_conflict: bool) {
         let (source, target) = (&self.source.logs[topic], &self.target.logs[topic]);
         let differs = !target.outcomes().starts_with(&source.outcomes());
         assert_eq!(has_conflict, differs, "wrong report about the outcomes in {topic}");

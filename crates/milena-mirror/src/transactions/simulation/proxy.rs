@@ -21,7 +21,7 @@ use crate::transactions::{
 };
 
 impl Run {
-    pub fn handle(&mut self, client: Client) -> Response {
+    pub(crate) fn handle(&mut self, client: Client) -> Response {
         let Client { id, producer, number, .. } = client;
         let is_proxied = !self.target.is_cut_over && !self.is_mirror_missing(client);
         match client.next {
@@ -59,12 +59,12 @@ impl Run {
         self.strikes(is_open && (commits_mirrored || here.usable_anchor().is_some()), 0.05)
     }
 
-    pub fn add_request(&self, id: Name, producer: Producer, topic: &str) -> Add {
+    pub(crate) fn add_request(&self, id: Name, producer: Producer, topic: &str) -> Add {
         let partitions = [(topic.into(), [0].into())].into();
         Add { id: id.to_owned(), producer, partitions, generation: self.generation }
     }
 
-    pub fn commit_request(&mut self, id: Name, producer: Producer, generation: Generation) -> End {
+    pub(crate) fn commit_request(&mut self, id: Name, producer: Producer, generation: Generation) -> End {
         End { id: id.to_owned(), producer, is_commit: true, generation, new_id: self.target.new_id() }
     }
 
@@ -124,7 +124,7 @@ impl Run {
         self.target.describe(id).is_some_and(|here| is_aborting(&here, producer, is_mirrored))
     }
 
-    pub fn add_in_both(&mut self, id: Name, producer: Producer, topic: &str) -> Result {
+    pub(crate) fn add_in_both(&mut self, id: Name, producer: Producer, topic: &str) -> Result {
         if self.is_aborting(id, producer) {
             return Err(Error::ProducerFenced);
         }

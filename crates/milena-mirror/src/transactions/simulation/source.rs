@@ -11,7 +11,7 @@ use super::{
 use crate::coordinators::SourceTransaction;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub enum Vendor {
+pub(crate) enum Vendor {
     /// Cannot list or describe transactions.
     Kafka2,
     Kafka3,
@@ -19,7 +19,7 @@ pub enum Vendor {
     Milena,
 }
 
-pub struct Entry {
+pub(crate) struct Entry {
     pub producer: Producer,
     pub state: State,
     /// The partitions of the transaction that have no marker yet.
@@ -30,7 +30,7 @@ pub struct Entry {
     last_epoch: Option<i16>,
 }
 
-pub struct Source {
+pub(crate) struct Source {
     pub vendor: Vendor,
     pub ids: BTreeMap<Name, Entry>,
     pub logs: BTreeMap<Name, Log>,
@@ -40,16 +40,16 @@ pub struct Source {
 }
 
 impl Source {
-    pub fn new(vendor: Vendor) -> Source {
+    pub(crate) fn new(vendor: Vendor) -> Source {
         let logs = TOPICS.map(|topic| (topic, Log::default())).into();
         Source { vendor, ids: BTreeMap::new(), logs, outcomes: BTreeMap::new(), counter: 0 }
     }
 
-    pub fn log(&mut self, topic: Name) -> &mut Log {
+    pub(crate) fn log(&mut self, topic: Name) -> &mut Log {
         self.logs.get_mut(topic).unwrap()
     }
 
-    pub fn describe(&self, id: Name) -> Option<SourceTransaction> {
+    pub(crate) fn describe(&self, id: Name) -> Option<SourceTransaction> {
         let &Entry { producer, state, started_ms, .. } = self.ids.get(id)?;
         (self.vendor != Vendor::Kafka2).then_some(SourceTransaction { producer, state, started_ms })
     }
@@ -63,7 +63,7 @@ impl Source {
         }
     }
 
-    pub fn init(&mut self, id: Name, caller: Option<Producer>) -> Result<Producer> {
+    pub(crate) fn init(&mut self, id: Name, caller: Option<Producer>) -> Result<Producer> {
         self.counter += 1;
         let entry = self.ids.entry(id).or_insert(Entry {
             producer: Producer { id: self.counter, epoch: -1 },
@@ -92,7 +92,7 @@ impl Source {
         Ok(entry.producer)
     }
 
-    pub fn add(&mut self, id: Name, producer: Producer, topic: &str) -> Result {
+    pub(crate) fn add(&mut self, id: Name, producer: Producer, topic: &str) -> Result {
         self.counter += 1;
         let now_ms = self.counter;
         let entry = self.entry(id, producer)?;
@@ -103,7 +103,7 @@ impl Source {
         Ok(())
     }
 
-    pub fn produce(&mut self, id: Name, producer: Producer, topic: Name, number: usize) -> Result {
+    pub(crate) fn produce(&mut self, id: Name, producer: Producer, topic: Name, number: usize) -> Result {
         if !self.entry(id, producer)?.topics.contains(topic) {
             return Err(Error::InvalidTxnState);
         }
@@ -112,7 +112,7 @@ impl Source {
     }
 
     /// Handles EndTxn. The response has a producer only if the request bumps the epoch.
-    pub fn end(
+    pub(crate) fn end(
         &mut self,
         id: Name,
         producer: Producer,
@@ -139,7 +139,7 @@ impl Source {
     }
 
     /// Aborts the open transaction and fences its producer. Returns false if no transaction is open.
-    pub fn time_out(&mut self, id: Name) -> bool {
+    pub(crate) fn time_out(&mut self, id: Name) -> bool {
         let is_open = self.ids.get(id).is_some_and(|entry| entry.state == State::Ongoing);
         if is_open {
             self.decide(id, false, true);
@@ -157,7 +157,7 @@ impl Source {
         self.outcomes.insert(entry.started_ms, is_commit);
     }
 
-    pub fn write_marker(&mut self, id: Name, topic: Name) {
+    pub(crate) fn write_marker(&mut self, id: Name, topic: Name) {
         let Some(entry) = self.ids.get_mut(id).filter(|entry| entry.state.is_ending()) else { return };
         let is_commit = entry.state == State::PrepareCommit;
         if entry.topics.remove(topic) {
@@ -168,7 +168,7 @@ impl Source {
         }
     }
 
-    pub fn write_markers(&mut self, id: Name) {
+    pub(crate) fn write_markers(&mut self, id: Name) {
         for topic in TOPICS {
             self.write_marker(id, topic);
         }

@@ -15,11 +15,11 @@ use super::{
     log::{Content, Log},
 };
 
-pub const TIMEOUT_MS: i32 = 900_000;
+pub(crate) const TIMEOUT_MS: i32 = 900_000;
 /// Time after which the coordinator rejects a request that waits for an earlier change.
 const HOLD_MS: i64 = 500;
 
-pub struct Target {
+pub(crate) struct Target {
     pub coordinator: Coordinator<()>,
     pub logs: BTreeMap<Name, Log>,
     pub now_ms: i64,
@@ -31,7 +31,7 @@ pub struct Target {
 }
 
 impl Target {
-    pub fn new() -> Target {
+    pub(crate) fn new() -> Target {
         Target {
             coordinator: Coordinator::start(Replay::default(), Arc::default(), 0, 0, &mut Effects::default()),
             logs: TOPICS.map(|topic| (topic, Log::default())).into(),
@@ -43,17 +43,17 @@ impl Target {
         }
     }
 
-    pub fn log(&mut self, topic: &str) -> &mut Log {
+    pub(crate) fn log(&mut self, topic: &str) -> &mut Log {
         self.logs.get_mut(topic).unwrap()
     }
 
-    pub fn new_id(&mut self) -> i64 {
+    pub(crate) fn new_id(&mut self) -> i64 {
         self.now_ms += 1;
         1_000_000 + self.now_ms
     }
 
     /// Calls the coordinator, and commits its writes.
-    pub fn act(&mut self, change: impl FnOnce(&mut Coordinator<()>, i64, &mut Effects<()>)) {
+    pub(crate) fn act(&mut self, change: impl FnOnce(&mut Coordinator<()>, i64, &mut Effects<()>)) {
         let mut effects = Effects::default();
         change(&mut self.coordinator, self.now_ms, &mut effects);
         while !effects.writes.is_empty() {
@@ -65,7 +65,10 @@ impl Target {
     }
 
     /// Works like [`Self::act`], and waits for the response.
-    pub fn ask(&mut self, request: impl FnOnce(&mut Coordinator<()>, i64, &mut Effects<()>)) -> Response {
+    pub(crate) fn ask(
+        &mut self,
+        request: impl FnOnce(&mut Coordinator<()>, i64, &mut Effects<()>),
+    ) -> Response {
         self.response = None;
         self.act(request);
         if self.response.is_none() {
@@ -75,13 +78,13 @@ impl Target {
         self.response.unwrap()
     }
 
-    pub fn advance(&mut self, ms: i64) {
+    pub(crate) fn advance(&mut self, ms: i64) {
         self.now_ms += ms;
         self.act(|here, now_ms, effects| here.tick(now_ms, effects));
     }
 
     /// Loads the coordinator from its log, as after a restart or a leader change.
-    pub fn reload(&mut self) {
+    pub(crate) fn reload(&mut self) {
         let mut replay = Replay::default();
         for (key, value) in &self.state {
             replay.record(0, key, value.as_deref()).unwrap();
@@ -98,7 +101,7 @@ impl Target {
         });
     }
 
-    pub fn update_anchors(&mut self, mirroring: Mirroring) {
+    pub(crate) fn update_anchors(&mut self, mirroring: Mirroring) {
         self.act(|here, now_ms, effects| {
             here.update_anchors(
                 |_| mirroring,
@@ -111,7 +114,7 @@ impl Target {
     }
 
     /// Writes the pending markers. A mirrored partition waits for the source's marker instead.
-    pub fn write_markers(&mut self) {
+    pub(crate) fn write_markers(&mut self) {
         let all: Vec<_> = self.coordinator.markers().collect();
         for pending in all {
             let (marker, producer) = (pending.marker, pending.marker.producer);
@@ -129,37 +132,37 @@ impl Target {
         }
     }
 
-    pub fn describe(&self, id: Name) -> Option<Transaction> {
+    pub(crate) fn describe(&self, id: Name) -> Option<Transaction> {
         self.coordinator.describe(id).cloned()
     }
 
-    pub fn describe_settled(&mut self, id: Name) -> Result<Option<Transaction>> {
+    pub(crate) fn describe_settled(&mut self, id: Name) -> Result<Option<Transaction>> {
         self.write_markers();
         let here = self.describe(id);
         if here.as_ref().is_some_and(|here| here.state.is_ending()) { Err(BUSY) } else { Ok(here) }
     }
 
-    pub fn add(&mut self, request: &Add) -> Result {
+    pub(crate) fn add(&mut self, request: &Add) -> Result {
         self.ask(|here, now_ms, effects| here.add_partitions(request.clone(), (), now_ms, effects)).map(drop)
     }
 
-    pub fn end(&mut self, request: &End) -> Response {
+    pub(crate) fn end(&mut self, request: &End) -> Response {
         self.ask(|here, now_ms, effects| here.end(request, (), now_ms, effects))
     }
 
-    pub fn abort(&mut self, id: Name) {
+    pub(crate) fn abort(&mut self, id: Name) {
         self.act(|here, now_ms, effects| here.abort(&id.into(), now_ms, effects));
     }
 
-    pub fn adopt(&mut self, request: Adopt) -> Response {
+    pub(crate) fn adopt(&mut self, request: Adopt) -> Response {
         self.ask(|here, now_ms, effects| here.adopt(request, (), now_ms, effects))
     }
 
-    pub fn withdraw_commit(&mut self, id: Name) -> Result {
+    pub(crate) fn withdraw_commit(&mut self, id: Name) -> Result {
         self.ask(|here, now_ms, effects| here.withdraw_commit(id, (), now_ms, effects)).map(drop)
     }
 
-    pub fn set_anchor(&mut self, id: Name, producer: Producer, anchor: Anchor) -> Result {
+    pub(crate) fn set_anchor(&mut self, id: Name, producer: Producer, anchor: Anchor) -> Result {
         self.ask(|here, now_ms, effects| here.set_anchor(id, producer, Some(anchor), (), now_ms, effects))
             .map(drop)
     }

@@ -49,7 +49,7 @@ const ACCESS_REVIEW_RETRY_DELAY: Duration = Duration::from_secs(2);
 const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Runs an access review and returns whether the operation is allowed.
-pub type Reviewer =
+pub(crate) type Reviewer =
     Arc<dyn Fn(&Principal, &AccessReview) -> BoxFuture<'static, Result<bool, String>> + Send + Sync>;
 
 /// The RBAC authorizer, with its cache of access review results.
@@ -64,7 +64,7 @@ pub struct RbacAuthorizer {
 }
 
 /// The cached RBAC results of one user.
-pub struct RbacGrants {
+pub(crate) struct RbacGrants {
     principal: Principal,
     decisions: RwLock<RbacCache>,
     /// Number of times that one of the user's cached RBAC results has changed.
@@ -94,7 +94,7 @@ impl RbacAuthorizer {
     }
 
     /// Creates an authorizer with a custom reviewer.
-    pub fn with(reviewer: Reviewer, folder: &Path) -> Arc<RbacAuthorizer> {
+    pub(crate) fn with(reviewer: Reviewer, folder: &Path) -> Arc<RbacAuthorizer> {
         Arc::new(RbacAuthorizer {
             reviewer,
             users: Mutex::default(),
@@ -134,7 +134,7 @@ impl RbacAuthorizer {
     }
 
     /// Returns the cached grants of all connected users as ACL bindings.
-    pub fn allowed(&self) -> Vec<Binding> {
+    pub(crate) fn allowed(&self) -> Vec<Binding> {
         let users: Vec<Arc<RbacGrants>> = self.users.lock().values().cloned().collect();
         let of_user = |granted: Arc<RbacGrants>| {
             let allowed: Vec<AccessReview> = granted.decisions.read().allowed().collect();

@@ -17,7 +17,7 @@ use tracing::warn;
 const MAX_BYTES: u64 = 64 * 1024 * 1024;
 
 /// The saved grants of all users.
-pub struct SavedGrantsFile {
+pub(crate) struct SavedGrantsFile {
     file: PathBuf,
     decisions: Mutex<SavedGrants>,
     is_new: AtomicBool,
@@ -25,7 +25,7 @@ pub struct SavedGrantsFile {
 
 impl SavedGrantsFile {
     /// Loads the saved RBAC grants from `file`. Starts with none if the file is missing or unreadable.
-    pub fn of(file: PathBuf) -> SavedGrantsFile {
+    pub(crate) fn of(file: PathBuf) -> SavedGrantsFile {
         let kept = private_file::read(&file, MAX_BYTES).and_then(|found| {
             let kept: Option<Vec<SavedGrant>> =
                 found.map(|found| serde_json::from_slice(&found)).transpose()?;
@@ -40,12 +40,12 @@ impl SavedGrantsFile {
     }
 
     /// Returns whether the last Kubernetes access review for `user` and `question` allowed the access.
-    pub fn allows(&self, user: &str, question: &AccessReview) -> bool {
+    pub(crate) fn allows(&self, user: &str, question: &AccessReview) -> bool {
         self.decisions.lock().allows(user, question)
     }
 
     /// Records in memory whether an access review allowed `user` the access in `question`.
-    pub fn note(&self, user: &str, question: &AccessReview, allowed: bool) {
+    pub(crate) fn note(&self, user: &str, question: &AccessReview, allowed: bool) {
         let hour = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |now| now.as_secs() / 3600);
         if self.decisions.lock().note(user, question, allowed, hour) {
             self.is_new.store(true, Ordering::Release);
@@ -53,7 +53,7 @@ impl SavedGrantsFile {
     }
 
     /// Writes the file if the grants have changed.
-    pub async fn keep(&self) {
+    pub(crate) async fn keep(&self) {
         if !self.is_new.swap(false, Ordering::AcqRel) {
             return;
         }

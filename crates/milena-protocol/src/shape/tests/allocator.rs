@@ -9,7 +9,7 @@ thread_local! {
 }
 
 /// Runs `work` and returns its result with the total bytes it allocated, including those it freed.
-pub fn allocated_by<T>(work: impl FnOnce() -> T) -> (T, usize) {
+pub(crate) fn allocated_by<T>(work: impl FnOnce() -> T) -> (T, usize) {
     ALLOCATED.set(0);
     let result = work();
     (result, ALLOCATED.get())

@@ -3,7 +3,7 @@
 
 use crate::shape::notation::{Field, Shape, WireType};
 
-pub struct Sample<'a> {
+pub(crate) struct Sample<'a> {
     entropy: std::slice::Iter<'a, u8>,
     version: i16,
     flexible: bool,
@@ -11,7 +11,7 @@ pub struct Sample<'a> {
 }
 
 /// Generates a request body for the shape and version.
-pub fn sample(shape: &Shape, version: i16, entropy: &[u8]) -> Vec<u8> {
+pub(crate) fn sample(shape: &Shape, version: i16, entropy: &[u8]) -> Vec<u8> {
     let flexible = version >= shape.flexible_since;
     let mut sample = Sample { entropy: entropy.iter(), version, flexible, out: Vec::new() };
     sample.fields(shape.fields);

@@ -6,7 +6,7 @@ use crate::Error;
 use crate::limits::{Budget, check_depth};
 
 /// Depth to which `fancy-regex` expands a recursive subroutine call.
-pub const MAX_RECURSION: usize = 19;
+pub(crate) const MAX_RECURSION: usize = 19;
 /// Steps for compiling one node of a syntax tree.
 const NODE_STEPS: usize = 8;
 /// Steps for expanding a Unicode class such as `\pL`, which takes several kilobytes.
@@ -21,13 +21,13 @@ fn count_any(text: &str, needles: &[&str]) -> usize {
 }
 
 /// Charges parsing a pattern and translating it from ECMA-262, which takes another pass for each of some escapes.
-pub fn charge_parsing(source: &str, budget: &mut Budget) -> Result<(), Error> {
+pub(crate) fn charge_parsing(source: &str, budget: &mut Budget) -> Result<(), Error> {
     budget.spend(5000 + source.len() * (8 + count_any(source, &[r"\0", r"\b", r"\c", r"\k"]) / 16))
 }
 
 /// Charges the work that no size limit covers: `fancy-regex` copies subexpressions, and copies of copies can grow
 /// exponentially. Returns how many large automata it may build, because the limit applies to each separately.
-pub fn charge_expansion(pattern: &Expr, budget: &mut Budget) -> Result<usize, Error> {
+pub(crate) fn charge_expansion(pattern: &Expr, budget: &mut Budget) -> Result<usize, Error> {
     let groups = [vec![pattern], list_groups(pattern)].concat();
     let mut expansion = Expansion { groups, inlining: Vec::new(), automata: 1, budget };
     expansion.visit(pattern, 0).map(|()| expansion.automata)
@@ -95,7 +95,7 @@ impl<'a> Expansion<'a> {
 }
 
 /// Returns the steps for expanding a character class.
-pub fn class_steps(inner: &str, ignores_case: bool) -> usize {
+pub(crate) fn class_steps(inner: &str, ignores_case: bool) -> usize {
     let unicode = count_any(inner, &[r"\p", r"\P", r"\w", r"\W", r"\D", r"\S"]);
     let items = inner.strip_prefix('[').unwrap_or(inner);
     let is_wide = unicode > count_letter_classes(inner)

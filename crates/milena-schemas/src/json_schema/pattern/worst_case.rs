@@ -26,26 +26,26 @@ const UNLIMITED: f64 = usize::MAX as f64;
 const MAX_PASSES: usize = 16;
 
 #[derive(Clone, Copy, Debug)]
-pub struct WorstCase {
+pub(crate) struct WorstCase {
     path: f64,
     per_backtrack: f64,
 }
 
 impl WorstCase {
-    pub fn total(self, backtracks: usize) -> f64 {
+    pub(crate) fn total(self, backtracks: usize) -> f64 {
         self.path + self.per_backtrack * backtracks as f64
     }
 
     /// Returns how often a search can backtrack within `work`, or `None` if even one path can take more.
     #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "the cast saturates")]
-    pub fn count_backtracks(self, work: f64) -> Option<usize> {
+    pub(crate) fn count_backtracks(self, work: f64) -> Option<usize> {
         (self.path < work).then(|| ((work - self.path) / self.per_backtrack) as usize)
     }
 }
 
 /// The properties of a pattern that decide its work.
 #[derive(Debug)]
-pub struct Model {
+pub(crate) struct Model {
     root: Node,
     is_anchored: bool,
     /// Number of groups, counters and look-arounds. The interpreter searches or copies their state at each step.
@@ -55,7 +55,7 @@ pub struct Model {
 impl Model {
     /// Analyzes a pattern as the library does. Its expansion must have been charged.
     /// With a `text`, the model is tighter and holds only for that text.
-    pub fn new(pattern: &str, text: Option<&str>) -> Option<Self> {
+    pub(crate) fn new(pattern: &str, text: Option<&str>) -> Option<Self> {
         let mut tree = Expr::parse_tree(pattern).ok()?;
         let explicit_capture_group_0 = optimize(&mut tree, OptimizeOptions::default());
         let info = analyze(&tree, AnalyzeContext { explicit_capture_group_0, ..Default::default() }).ok()?;
@@ -65,12 +65,12 @@ impl Model {
     }
 
     /// Returns the most automata that the library builds.
-    pub fn count_automata(&self) -> usize {
+    pub(crate) fn count_automata(&self) -> usize {
         self.root.count_automata(true)
     }
 
     /// Returns the worst case for a text of at most `length` bytes.
-    pub fn estimate(&self, length: usize) -> WorstCase {
+    pub(crate) fn estimate(&self, length: usize) -> WorstCase {
         let positions = length as f64 + 1.0;
         if !self.root.is_hard {
             return WorstCase {

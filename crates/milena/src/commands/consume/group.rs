@@ -35,7 +35,7 @@ const CLI_CLIENT_ID: &str = "milena";
 const COMMIT_REJECTED: &str =
     "the group rejected the last commit after a rebalance, so records may be printed again";
 
-pub struct GroupOptions<'a> {
+pub(crate) struct GroupOptions<'a> {
     pub group: &'a str,
     /// One query for each of the printer's topics.
     pub queries: Vec<Query>,

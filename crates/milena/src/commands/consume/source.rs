@@ -4,10 +4,10 @@ use futures::future::select_all;
 use milena_admin::{Cluster, InOrder, Query, Reader, Record, Result};
 
 /// A batch of records, each with the index of the query (and so of the topic) that it was read for.
-pub type Records = Vec<(usize, Record)>;
+pub(crate) type Records = Vec<(usize, Record)>;
 
 /// The readers of the requested topics.
-pub enum RecordSource {
+pub(crate) enum RecordSource {
     /// Reads the existing records in timestamp order, up to the current end offsets. With `then_follows`, it
     /// then continues with new records.
     InOrder { reader: InOrder, then_follows: bool },
@@ -19,7 +19,7 @@ impl RecordSource {
     /// Opens one reader per query. `in_order` sorts the existing records by timestamp. It does not sort
     /// records that arrive later while following a topic, because another partition could still receive an
     /// older record.
-    pub async fn open(
+    pub(crate) async fn open(
         cluster: &Cluster,
         queries: Vec<Query>,
         end_offset: Option<i64>,
@@ -38,7 +38,7 @@ impl RecordSource {
     }
 
     /// Returns the newest `limit` records across all topics, and a source that continues after them.
-    pub async fn open_after_newest(
+    pub(crate) async fn open_after_newest(
         cluster: &Cluster,
         queries: Vec<Query>,
         limit: usize,
@@ -63,7 +63,7 @@ impl RecordSource {
 
     /// Returns the offsets that follow the returned records, by query index and partition. They are known only in
     /// arrival order.
-    pub fn positions(&self) -> Vec<((usize, i32), i64)> {
+    pub(crate) fn positions(&self) -> Vec<((usize, i32), i64)> {
         let RecordSource::ArrivalOrder(readers) = self else { return Vec::new() };
         let positions = readers.iter().flat_map(|(index, reader)| {
             reader.positions().map(move |(partition, offset)| ((*index, partition), offset))
@@ -72,7 +72,7 @@ impl RecordSource {
     }
 
     /// Returns the next records, or `None` at the end. This method is cancel safe.
-    pub async fn next(&mut self) -> Result<Option<Records>> {
+    pub(crate) async fn next(&mut self) -> Result<Option<Records>> {
         let readers = match self {
             RecordSource::InOrder { reader, then_follows } => {
                 let records = reader.next().await?;

@@ -11,7 +11,7 @@ use crate::{
 };
 
 #[derive(Debug, clap::Args)]
-pub struct Args {
+pub(crate) struct Args {
     /// Group whose offsets to delete
     group: String,
     /// Topic, or partitions of it. No member of the group may be subscribed to it
@@ -24,7 +24,7 @@ pub struct Args {
     confirmation: ConfirmArgs,
 }
 
-pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> CommandResult {
+pub(crate) async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> CommandResult {
     let (group, TopicPartitions { topic, partitions }) = (&args.group, &args.topic);
     let described = cluster.describe_groups(std::slice::from_ref(group)).await?;
     let mut offsets: Vec<Progress> = described.into_iter().flat_map(|group| group.progress).collect();

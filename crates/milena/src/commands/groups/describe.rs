@@ -19,7 +19,7 @@ const MAX_PENDING_RECORDS: usize = 3;
 const WATCH_HEAD_LINES: usize = 9;
 
 #[derive(Debug, clap::Args)]
-pub struct Args {
+pub(crate) struct Args {
     /// Groups to describe
     #[arg(required = true, value_name = "GROUP")]
     groups: Vec<String>,
@@ -30,7 +30,7 @@ pub struct Args {
     still_after: StallThreshold,
 }
 
-pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> CommandResult {
+pub(crate) async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> CommandResult {
     let mut group_watch = args.still_after.group_watch();
     loop {
         let mut groups = cluster.describe_groups(&args.groups).await?;

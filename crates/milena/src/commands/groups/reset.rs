@@ -16,7 +16,7 @@ use crate::{
 };
 
 #[derive(Debug, clap::Args)]
-pub struct Args {
+pub(crate) struct Args {
     /// Group to reset
     group: String,
     /// New position: beginning, end, an offset or a time ('2 hours ago')
@@ -55,13 +55,13 @@ pub struct Args {
 
 /// A topic and a list of its partitions. An empty list means all partitions.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct TopicPartitions {
+pub(crate) struct TopicPartitions {
     pub topic: String,
     pub partitions: Vec<i32>,
 }
 
 /// Parses `orders` or `orders:0,3`, the syntax of `kafka-consumer-groups.sh`.
-pub fn parse_topic_partitions(text: &str) -> Result<TopicPartitions, String> {
+pub(crate) fn parse_topic_partitions(text: &str) -> Result<TopicPartitions, String> {
     let (topic, numbers) =
         text.split_once(':').map_or((text, None), |(topic, numbers)| (topic, Some(numbers)));
     let numbers =
@@ -174,7 +174,7 @@ async fn plan(args: &Args, destination: Destination, cluster: &Cluster) -> Resul
     Ok(changes)
 }
 
-pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> CommandResult {
+pub(crate) async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> CommandResult {
     let changes = match (args.to.or(args.by.map(Destination::Shift)), &args.from_file) {
         (Some(destination), _) => plan(&args, destination, cluster).await?,
         (None, Some(path)) => saved_offsets::plan(&args, path, cluster).await?,

@@ -10,7 +10,7 @@ use crate::{
 /// Maximum number of rows of in-flight records. `-o wide` shows all.
 const MAX_IN_FLIGHT_ROWS: usize = 20;
 
-pub fn show(group: &GroupDetails, wide: bool, out: &mut Out) -> CommandResult {
+pub(crate) fn show(group: &GroupDetails, wide: bool, out: &mut Out) -> CommandResult {
     show_in_flight(group, wide, out)?;
     group.dead_letters.as_ref().map_or(Ok(()), |letters| show_dead_letters(letters, out))
 }

@@ -7,7 +7,7 @@ use crate::{
     output::{Cell, Out, Table, escape},
 };
 
-pub fn show(streams: &StreamsDetails, out: &mut Out) -> CommandResult {
+pub(crate) fn show(streams: &StreamsDetails, out: &mut Out) -> CommandResult {
     if !streams.missing_topics.is_empty() {
         let names = streams.missing_topics.join(", ");
         out.message(&format!("\nNo task is assigned until these topics exist: {}", escape::line(&names)))?;

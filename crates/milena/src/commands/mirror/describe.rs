@@ -16,7 +16,7 @@ const WATCH_INTERVAL: Duration = Duration::from_secs(2);
 /// Number of terminal lines that `--watch` reserves for output other than the rows of the topic table.
 const WATCH_HEAD_LINES: usize = 14;
 
-pub async fn run(name: Option<&str>, watch: bool, cluster: &Cluster, out: &mut Out) -> CommandResult {
+pub(crate) async fn run(name: Option<&str>, watch: bool, cluster: &Cluster, out: &mut Out) -> CommandResult {
     loop {
         let mirrors = find(name, cluster).await?;
         if watch {
@@ -89,13 +89,13 @@ fn show(mirror: &Mirror, watch: bool, out: &mut Out) -> CommandResult {
 }
 
 /// Returns a text such as `12 more topics` if the status does not list every topic.
-pub fn topics_not_listed(mirror: &Mirror) -> Option<String> {
+pub(crate) fn topics_not_listed(mirror: &Mirror) -> Option<String> {
     let more = usize::try_from(mirror.topic_count).ok()?.checked_sub(mirror.topics.len())?;
     (more > 0).then(|| count(more, "more topic"))
 }
 
 /// Prints the records that may be missing after a cutover with `--without-source`.
-pub fn show_missing(mirror: &Mirror, out: &mut Out) -> CommandResult {
+pub(crate) fn show_missing(mirror: &Mirror, out: &mut Out) -> CommandResult {
     if mirror.may_be_missing.is_empty() {
         return Ok(());
     }

@@ -18,7 +18,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A mirror that is not ready, with the reason and message of its `Ready` condition.
 #[derive(Serialize)]
-pub struct MirrorProblem {
+pub(crate) struct MirrorProblem {
     name: String,
     reason: String,
     message: String,
@@ -32,7 +32,7 @@ impl fmt::Display for MirrorProblem {
 
 /// Returns the problems of all mirrors. The list is empty for Apache Kafka, which has no mirrors, and for a
 /// user who may not list mirrors.
-pub async fn find_problems(cluster: &Cluster) -> Vec<MirrorProblem> {
+pub(crate) async fn find_problems(cluster: &Cluster) -> Vec<MirrorProblem> {
     let mirrors = timeout(TIMEOUT, cluster.mirrors()).await.ok().and_then(Result::ok).unwrap_or_default();
     let problem = |mirror: &Mirror| {
         let ready = mirror.ready().filter(|ready| {

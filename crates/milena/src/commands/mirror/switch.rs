@@ -26,7 +26,7 @@ const PROGRESS_DELAY: Duration = Duration::from_secs(1);
 const REPEAT_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Debug, clap::Args)]
-pub struct Args {
+pub(crate) struct Args {
     /// Name of the mirror. Optional if there is only one
     #[arg(value_name = "MIRROR")]
     name: Option<String>,
@@ -35,7 +35,7 @@ pub struct Args {
     timeout: i64,
 }
 
-pub async fn run(
+pub(crate) async fn run(
     args: &Args,
     order: MirrorSwitch,
     yes: bool,

@@ -19,7 +19,7 @@ const RAW_ADVICE: &str = "Use --raw to write keys and values without a schema.";
 
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Schemas")]
-pub struct SchemaArgs {
+pub(crate) struct SchemaArgs {
     /// Schema for values [default: the latest version of the subject TOPIC-value, if it exists]
     #[arg(long, visible_alias = "schema", value_name = "SUBJECT[:VERSION]|ID", value_parser = choice)]
     value_schema: Option<SchemaChoice>,
@@ -47,7 +47,7 @@ fn choice(text: &str) -> Result<SchemaChoice, String> {
 }
 
 /// Encodes keys and values with the schemas of the topic that `milena produce` writes to.
-pub struct Encoding<'a> {
+pub(crate) struct Encoding<'a> {
     args: &'a SchemaArgs,
     cluster: &'a Cluster,
     topic: &'a str,
@@ -71,7 +71,7 @@ fn is_same(one: &[u8], other: &[u8]) -> bool {
 }
 
 impl<'a> Encoding<'a> {
-    pub fn new(
+    pub(crate) fn new(
         args: &'a SchemaArgs,
         cluster: &'a Cluster,
         topic: &'a str,
@@ -82,7 +82,7 @@ impl<'a> Encoding<'a> {
     }
 
     /// Returns the record with its key and value encoded.
-    pub async fn encode(&mut self, line: Line) -> Result<NewRecord, CommandError> {
+    pub(crate) async fn encode(&mut self, line: Line) -> Result<NewRecord, CommandError> {
         let Line { mut record, key, value, are_strings: [is_key_string, is_value_string] } = line;
         if self.args.raw {
             return Ok(record);
@@ -150,7 +150,7 @@ impl<'a> Encoding<'a> {
     }
 
     /// Returns whether a schema for values has been found.
-    pub fn has_value_schema(&self) -> bool {
+    pub(crate) fn has_value_schema(&self) -> bool {
         self.encoders.iter().any(|(part, _, encoder)| *part == Part::Value && encoder.is_some())
     }
 

@@ -12,7 +12,7 @@ use crate::input::print_warnings;
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Compares the timestamps in the input with a topic's retention.
-pub struct RetentionCheck<'a> {
+pub(crate) struct RetentionCheck<'a> {
     cluster: &'a Cluster,
     topic: &'a str,
     /// Read at the first timestamp, because most inputs have none.
@@ -21,12 +21,12 @@ pub struct RetentionCheck<'a> {
 }
 
 impl<'a> RetentionCheck<'a> {
-    pub fn new(cluster: &'a Cluster, topic: &'a str) -> RetentionCheck<'a> {
+    pub(crate) fn new(cluster: &'a Cluster, topic: &'a str) -> RetentionCheck<'a> {
         RetentionCheck { cluster, topic, retention_ms: OnceCell::new(), has_warned: false }
     }
 
     /// Prints a warning for the first line whose timestamp is older than the retention.
-    pub async fn warn_if_expired(&mut self, timestamp: Option<i64>, line: u64) {
+    pub(crate) async fn warn_if_expired(&mut self, timestamp: Option<i64>, line: u64) {
         let Some(timestamp) = timestamp.filter(|timestamp| *timestamp >= 0 && !self.has_warned) else {
             return;
         };

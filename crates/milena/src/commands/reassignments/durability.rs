@@ -7,7 +7,7 @@ use milena_admin::{Broker, Cluster, ConfigResource};
 use super::plan::Move;
 
 /// Returns the warnings for a plan. `has_replicas_flag` is whether it comes from `--replicas`.
-pub async fn warnings(
+pub(crate) async fn warnings(
     moves: &[Move],
     has_replicas_flag: bool,
     cluster: &Cluster,

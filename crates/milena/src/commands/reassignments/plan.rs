@@ -14,7 +14,7 @@ use crate::CommandError;
 
 /// A change of one partition's replicas.
 #[derive(Serialize)]
-pub struct Move {
+pub(crate) struct Move {
     pub topic: String,
     pub partition: i32,
     pub from: Vec<i32>,
@@ -36,7 +36,7 @@ struct Target {
 }
 
 /// Returns the partitions whose replicas change. It checks all of them, so that a mistake starts no reassignment.
-pub async fn plan(args: &StartArgs, cluster: &Cluster) -> Result<Vec<Move>, CommandError> {
+pub(crate) async fn plan(args: &StartArgs, cluster: &Cluster) -> Result<Vec<Move>, CommandError> {
     let brokers = cluster.brokers().await?;
     let targets = match &args.file {
         Some(file) => read_file(file).map_err(|error| error.context(file.display()))?,
@@ -68,7 +68,7 @@ pub async fn plan(args: &StartArgs, cluster: &Cluster) -> Result<Vec<Move>, Comm
 }
 
 /// Returns the partitions of these topics, by topic and number.
-pub async fn current_partitions(
+pub(crate) async fn current_partitions(
     cluster: &Cluster,
     topics: impl Iterator<Item = &str>,
 ) -> milena_admin::Result<BTreeMap<(String, i32), Partition>> {

@@ -30,7 +30,7 @@ struct MoveProgress<'a> {
 }
 
 /// Returns the running reassignments.
-pub async fn in_progress(cluster: &Cluster) -> Result<Vec<Move>, Error> {
+pub(crate) async fn in_progress(cluster: &Cluster) -> Result<Vec<Move>, Error> {
     let moves = cluster.reassignments().await?.into_iter().map(|one| {
         let without =
             |excluded: &[i32]| one.replicas.iter().copied().filter(|id| !excluded.contains(id)).collect();
@@ -69,7 +69,7 @@ async fn measure<'a>(cluster: &Cluster, moves: &'a [Move]) -> Result<Vec<MovePro
 }
 
 /// Prints the running reassignments.
-pub async fn list(cluster: &Cluster, out: &mut Out) -> CommandResult {
+pub(crate) async fn list(cluster: &Cluster, out: &mut Out) -> CommandResult {
     let moves = in_progress(cluster).await?;
     if moves.is_empty() && out.writes_tables() {
         eprintln!("No partition is being reassigned.");
@@ -102,7 +102,7 @@ pub async fn list(cluster: &Cluster, out: &mut Out) -> CommandResult {
 }
 
 /// Reports the progress on standard error until every partition has its target replicas.
-pub async fn wait(cluster: &Cluster, moves: Vec<Move>, out: &mut Out) -> CommandResult {
+pub(crate) async fn wait(cluster: &Cluster, moves: Vec<Move>, out: &mut Out) -> CommandResult {
     let (mut last_line, mut uncertain_polls) = (String::new(), 0);
     loop {
         match poll(cluster, &moves).await {

@@ -20,7 +20,7 @@ use crate::{
 };
 
 #[derive(Debug, clap::Args)]
-pub struct Args {
+pub(crate) struct Args {
     /// A subject and a schema file, or files and directories with KafkaSchema resources. Use - for standard
     /// input
     #[arg(required = true, value_name = "[SUBJECT] FILE")]
@@ -42,7 +42,7 @@ struct CheckResult {
     reasons: Vec<String>,
 }
 
-pub async fn run(args: Args, registry: &Registry, out: &mut Out) -> CommandResult {
+pub(crate) async fn run(args: Args, registry: &Registry, out: &mut Out) -> CommandResult {
     let mut candidates = match args.words.as_slice() {
         [subject, file] if is_subject(subject) => {
             let text = args.options.read_schema(registry, Path::new(file)).await?;
@@ -222,7 +222,7 @@ fn listed(reasons: &[String]) -> String {
     reasons.iter().flat_map(|reason| ["\n  - ", reason]).collect()
 }
 
-pub async fn register(
+pub(crate) async fn register(
     registry: &Registry,
     subject: &str,
     text: &SchemaText,

@@ -18,7 +18,7 @@ use crate::{
 /// Width of the column between the two sides: a marker with a space on either side.
 const GUTTER_WIDTH: usize = 3;
 
-pub async fn describe(
+pub(crate) async fn describe(
     registry: &Registry,
     cluster: Option<&Cluster>,
     subject: &str,
@@ -99,7 +99,12 @@ async fn read_side(
     Ok((typed.to_owned(), text.indented()))
 }
 
-pub async fn diff(registry: &Registry, subject: &str, sides: &[String], out: &mut Out) -> CommandResult {
+pub(crate) async fn diff(
+    registry: &Registry,
+    subject: &str,
+    sides: &[String],
+    out: &mut Out,
+) -> CommandResult {
     let latest = "latest".to_owned();
     let (old, new) = match sides {
         [old, new] => (old.clone(), new.clone()),

@@ -19,7 +19,7 @@ const SPEC_FIELDS: [&str; 9] =
 
 /// Options for the properties of a schema that its file does not contain.
 #[derive(Debug, clap::Args)]
-pub struct SchemaOptions {
+pub(crate) struct SchemaOptions {
     /// Schema type: avro, json or protobuf [default: detected from the file]
     #[arg(long = "type", value_name = "TYPE", value_parser = format)]
     format: Option<Format>,
@@ -34,7 +34,7 @@ pub struct SchemaOptions {
 
 /// A schema to check against a subject.
 #[derive(Debug, PartialEq)]
-pub struct Candidate {
+pub(crate) struct Candidate {
     pub subject: String,
     pub text: SchemaText,
     /// The compatibility level that the manifest sets on the subject.
@@ -58,7 +58,7 @@ fn reference(text: &str) -> Result<SchemaReference, String> {
 }
 
 /// Splits `SUBJECT` or `SUBJECT:VERSION`.
-pub fn subject_and_version(text: &str) -> (&str, Option<i32>) {
+pub(crate) fn subject_and_version(text: &str) -> (&str, Option<i32>) {
     let split = text
         .rsplit_once(':')
         .and_then(|(subject, version)| Some((subject, Some(super::version(version).ok()?))));
@@ -66,13 +66,13 @@ pub fn subject_and_version(text: &str) -> (&str, Option<i32>) {
 }
 
 /// Reads a schema's text from a file, or from standard input for `-`.
-pub fn read_text(file: &Path) -> Result<String, CommandError> {
+pub(crate) fn read_text(file: &Path) -> Result<String, CommandError> {
     let text = milena_text::decode(&read_bytes(file)?).strict();
     text.map_err(|error| CommandError::new(error).context(file.display()))
 }
 
 /// Reads a file, or standard input for `-`.
-pub fn read_bytes(file: &Path) -> Result<Vec<u8>, CommandError> {
+pub(crate) fn read_bytes(file: &Path) -> Result<Vec<u8>, CommandError> {
     let mut bytes = Vec::new();
     let read = match file == Path::new("-") {
         true => io::stdin().read_to_end(&mut bytes).map(|_| bytes),
@@ -82,7 +82,7 @@ pub fn read_bytes(file: &Path) -> Result<Vec<u8>, CommandError> {
 }
 
 /// Detects the schema format from the file extension, or else from keywords that only one format uses.
-pub fn guess_format(file: &Path, text: &str) -> Format {
+pub(crate) fn guess_format(file: &Path, text: &str) -> Format {
     match file.extension().and_then(|ending| ending.to_str()) {
         Some("avsc" | "avro") => return Format::Avro,
         Some("proto") => return Format::Protobuf,
@@ -98,7 +98,11 @@ pub fn guess_format(file: &Path, text: &str) -> Format {
 
 impl SchemaOptions {
     /// Reads the schema in `file`, and resolves its references to their current version numbers.
-    pub async fn read_schema(&self, registry: &Registry, file: &Path) -> Result<SchemaText, CommandError> {
+    pub(crate) async fn read_schema(
+        &self,
+        registry: &Registry,
+        file: &Path,
+    ) -> Result<SchemaText, CommandError> {
         let schema = read_text(file)?;
         if schema.trim().is_empty() {
             return Err(CommandError::new(format!("{} is empty; expected a schema", file.display())));
@@ -121,7 +125,7 @@ impl SchemaOptions {
 }
 
 /// Returns the KafkaSchema resources in a YAML or JSON text.
-pub fn read_objects(text: &str) -> Result<Vec<Candidate>, String> {
+pub(crate) fn read_objects(text: &str) -> Result<Vec<Candidate>, String> {
     milena_text::yaml::check(text).map_err(|error| error.to_string())?;
     let mut candidates = Vec::new();
     for document in serde_yaml::Deserializer::from_str(text) {

@@ -13,7 +13,7 @@ use crate::{
 
 #[derive(Debug, clap::Args)]
 #[command(group = ArgGroup::new("position").required(true))]
-pub struct Args {
+pub(crate) struct Args {
     /// Topic whose records to delete
     topic: String,
     /// Delete the records before this offset. The record at the offset stays
@@ -43,7 +43,7 @@ struct DeletionRow<'a> {
     records: i64,
 }
 
-pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> CommandResult {
+pub(crate) async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> CommandResult {
     let before = args.before_offset.map(DeleteBefore::Offset).or(args.before_time.map(DeleteBefore::Time));
     let Some(before) = before.or(args.all.then_some(DeleteBefore::End)) else { return Ok(()) };
     let plan = cluster.plan_record_deletion(&args.topic, &args.partition, before).await?;

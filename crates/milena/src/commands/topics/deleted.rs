@@ -9,7 +9,7 @@ use crate::{
 };
 
 /// Lists the soft-deleted topics, most recently deleted first.
-pub async fn list(cluster: &Cluster, out: &mut Out) -> CommandResult {
+pub(crate) async fn list(cluster: &Cluster, out: &mut Out) -> CommandResult {
     let topics = cluster.deleted_topics().await?;
     if topics.is_empty() && matches!(out.format(), Output::Table | Output::Wide) {
         eprintln!("There are no soft-deleted topics to restore.");
@@ -33,7 +33,12 @@ pub async fn list(cluster: &Cluster, out: &mut Out) -> CommandResult {
 }
 
 /// Restores the topic whose name or id is `wanted`.
-pub async fn restore(wanted: &str, name: Option<String>, cluster: &Cluster, out: &mut Out) -> CommandResult {
+pub(crate) async fn restore(
+    wanted: &str,
+    name: Option<String>,
+    cluster: &Cluster,
+    out: &mut Out,
+) -> CommandResult {
     let topics = cluster.deleted_topics().await?;
     let topic = find(&topics, wanted)?;
     let name = name.unwrap_or_else(|| topic.name.clone());
@@ -49,7 +54,7 @@ pub async fn restore(wanted: &str, name: Option<String>, cluster: &Cluster, out:
 }
 
 /// Restores every missing topic. A topic that fails does not hold up the others.
-pub async fn restore_missing(cluster: &Cluster, out: &mut Out) -> CommandResult {
+pub(crate) async fn restore_missing(cluster: &Cluster, out: &mut Out) -> CommandResult {
     let mut topics = cluster.deleted_topics().await?;
     topics.retain(DeletedTopic::is_missing);
     if topics.is_empty() {

@@ -35,7 +35,7 @@ struct DescribedPartition {
     size: Option<i64>,
 }
 
-pub async fn run(names: &[String], cluster: &Cluster, out: &mut Out) -> CommandResult {
+pub(crate) async fn run(names: &[String], cluster: &Cluster, out: &mut Out) -> CommandResult {
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
     let topics = cluster.topics_named(&names).await?;
     let earliest = cluster.offsets(&topics, OffsetSpec::Earliest, false).await?;

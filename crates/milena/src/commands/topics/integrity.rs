@@ -25,7 +25,7 @@ const MAX_COMPARISONS: usize = 10;
 const MAX_SKIP_POLLS: usize = 600;
 
 /// Parses `FIRST-LAST`.
-pub fn offset_range(text: &str) -> Result<(i64, i64), String> {
+pub(crate) fn offset_range(text: &str) -> Result<(i64, i64), String> {
     let range =
         text.split_once('-').and_then(|(first, last)| Some((first.parse().ok()?, last.parse().ok()?)));
     range.ok_or_else(|| "expected FIRST-LAST, such as 1200-1219".to_owned())
@@ -33,7 +33,7 @@ pub fn offset_range(text: &str) -> Result<(i64, i64), String> {
 
 /// Verifies and compares all replicas of a topic, and waits for their repairs. Fails if one stays damaged,
 /// different or unverified.
-pub async fn verify(topic: &str, cluster: &Cluster, out: &mut Out) -> CommandResult {
+pub(crate) async fn verify(topic: &str, cluster: &Cluster, out: &mut Out) -> CommandResult {
     let partitions = cluster.topic(topic).await?.partitions;
     let all = || partitions.iter().flat_map(|partition| partition.replicas.iter().copied());
     let (mut brokers, mut before) = (Vec::new(), Vec::new());
@@ -168,7 +168,7 @@ fn table(replicas: &[ReplicaIntegrity]) -> Table {
 }
 
 /// Gives up a range of records that has no good copy, and waits until all replicas have skipped it.
-pub async fn skip(
+pub(crate) async fn skip(
     topic: &str,
     partition: i32,
     (first, last): (i64, i64),
@@ -219,7 +219,7 @@ pub async fn skip(
 }
 
 /// Makes the leaders that are waiting for the bucket continue with their own logs. `None` selects all topics.
-pub async fn skip_bucket(
+pub(crate) async fn skip_bucket(
     names: Option<&[String]>,
     only: Option<i32>,
     confirmation: ConfirmArgs,

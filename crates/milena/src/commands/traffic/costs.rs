@@ -8,7 +8,7 @@ use crate::{
 };
 
 #[derive(Debug, clap::Args)]
-pub struct PriceArgs {
+pub(crate) struct PriceArgs {
     /// Price of 1 GiB between zones [default: the broker config milena.price.cross.zone]
     #[arg(long, value_name = "PRICE", value_parser = parse_price)]
     cross_zone_price: Option<f64>,
@@ -21,7 +21,7 @@ pub struct PriceArgs {
 }
 
 impl PriceArgs {
-    pub fn or(&self, defaults: Prices) -> Prices {
+    pub(crate) fn or(&self, defaults: Prices) -> Prices {
         Prices {
             cross_zone: self.cross_zone_price.unwrap_or(defaults.cross_zone),
             put: self.put_price.unwrap_or(defaults.put),
@@ -37,7 +37,7 @@ fn parse_price(text: &str) -> Result<f64, &'static str> {
         .ok_or("expected a price from 0 to 1000000, such as 0.02")
 }
 
-pub fn table(costs: &[TopicCost]) -> Table {
+pub(crate) fn table(costs: &[TopicCost]) -> Table {
     let mut table = Table::new(&[
         "TOPIC",
         "TRANSPORT",
@@ -59,7 +59,11 @@ pub fn table(costs: &[TopicCost]) -> Table {
 }
 
 /// Prints the prices, and names the producers whose batches are too small.
-pub fn explain(costs: &[TopicCost], Prices { cross_zone, put, get }: Prices, out: &mut Out) -> CommandResult {
+pub(crate) fn explain(
+    costs: &[TopicCost],
+    Prices { cross_zone, put, get }: Prices,
+    out: &mut Out,
+) -> CommandResult {
     out.message(&format!(
         "Estimated cost per month, at {cross_zone} per GiB between zones, {put} per 1,000 PUTs and {get} per 1,000 GETs."
     ))?;

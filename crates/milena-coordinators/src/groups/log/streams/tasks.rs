@@ -84,7 +84,7 @@ const EPOCHS_TAG: u32 = 0;
 impl CurrentTasks {
     /// Returns the assigned tasks without their epochs.
     #[must_use]
-    pub fn tasks(&self) -> Tasks {
+    pub(crate) fn tasks(&self) -> Tasks {
         without_epochs(&self.assigned)
     }
 

@@ -203,7 +203,7 @@ mod tests {
     }
 
     /// Returns cluster metadata in which broker 0 has become the transaction coordinator.
-    fn takes_over() -> View {
+    fn led_here() -> View {
         let replica = Arc::new(leads(4));
         let mut hosted = Hosted::default();
         let topic = HostedTopic { open: [(0, replica.clone())].into(), ..HostedTopic::default() };
@@ -226,7 +226,7 @@ mod tests {
         let response: Codes = [(("a".into(), 0), Error::InvalidProducerIdMapping.code())].into();
         let elected = async {
             sleep(ADD_PARTITIONS_RETRY_DELAY * 3).await;
-            coordinators.peers.set_view(takes_over());
+            coordinators.peers.set_view(led_here());
         };
         assert_eq!(join!(join(&coordinators, &membership), elected).0, response);
     }
@@ -243,7 +243,7 @@ mod tests {
         note_hang_up(&coordinators.peers, 1, ErrorKind::ConnectionReset);
         let elected = async {
             sleep(ADD_PARTITIONS_RETRY_DELAY * 3).await;
-            coordinators.peers.set_view(takes_over());
+            coordinators.peers.set_view(led_here());
         };
         assert_eq!(join!(count(), elected).0, Ok(0));
     }

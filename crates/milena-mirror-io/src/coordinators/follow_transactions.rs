@@ -80,8 +80,8 @@ impl CoordinatorLink {
             }
             None => {}
         }
-        let takes_over = stage == Stage::Holding && !self.mirror.plan().transactional_ids.0.is_empty();
-        if here.is_empty() && open.is_empty() && !takes_over {
+        let adopts_ids = stage == Stage::Holding && !self.mirror.plan().transactional_ids.0.is_empty();
+        if here.is_empty() && open.is_empty() && !adopts_ids {
             return Ok(());
         }
         let source = self.mirror.source().await?;
@@ -103,7 +103,7 @@ impl CoordinatorLink {
                 listed.transaction_states.into_iter().map(|one| one.transactional_id).collect();
             ids.retain(|id| match open.get(id.as_str()) {
                 Some(transaction) => needs_comparison(transaction, stage, self.is_mirrored(&image)),
-                None => here.contains_key(id.as_str()) || (takes_over && is_new_here(id)),
+                None => here.contains_key(id.as_str()) || (adopts_ids && is_new_here(id)),
             });
             for ids in ids.chunks(IDS_AT_A_TIME) {
                 keep_first_error(

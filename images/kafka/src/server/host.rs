@@ -205,7 +205,7 @@ impl Host<'_> {
 
     async fn start_process(&mut self) -> CliResult {
         if self.started.is_empty() && !self.guests.known().is_empty() {
-            self.take_over_ports().await?;
+            self.proxy_listener_ports().await?;
         }
         self.started = self.guests.known().clone();
         self.running = self.started.keys().copied().collect();
@@ -236,7 +236,7 @@ impl Host<'_> {
     /// Binds the container's listener ports, and proxies their connections to this container's broker. This
     /// is needed once another container joins, because the broker process then listens only on loopback
     /// ports.
-    async fn take_over_ports(&self) -> CliResult {
+    async fn proxy_listener_ports(&self) -> CliResult {
         say!("milena: this container runs the brokers of all containers, and has their data");
         if self.plan.config.contains_key("super.users") {
             say!(

@@ -56,7 +56,7 @@ impl<R> Group<R> {
 
     /// Creates a classic group from the members of a consumer-protocol group, and starts a rebalance with
     /// client-side assignment.
-    pub(crate) fn take_over(
+    pub(crate) fn from_handover(
         group_id: Arc<str>,
         handover: Handover,
         cx: &mut Context<'_, R>,

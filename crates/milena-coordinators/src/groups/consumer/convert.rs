@@ -15,17 +15,16 @@ use crate::groups::log::{
 
 impl<R> Group<R> {
     /// Creates a group from the members of a classic group, each with its last assignment.
-    pub(crate) fn take_over(
+    pub(crate) fn from_handover(
         group_id: &Arc<str>,
         handover: Handover,
         topics: &dyn Topics,
     ) -> Result<(Self, Vec<Record>), Refusal> {
-        let Handover { generation_id: epoch, protocol_name, members: taken_over, has_reservations } =
-            handover;
+        let Handover { generation_id: epoch, protocol_name, members: converted, has_reservations } = handover;
         let assignor = protocol_name.unwrap_or_default();
-        let mut members = Vec::with_capacity(taken_over.len());
-        for member in taken_over {
-            members.push(take_over_member(member, epoch, &assignor, topics)?);
+        let mut members = Vec::with_capacity(converted.len());
+        for member in converted {
+            members.push(convert_member(member, epoch, &assignor, topics)?);
         }
         let mut group = Self::new(group_id.clone(), State::default());
         let mut records = Vec::new();
@@ -83,7 +82,7 @@ impl<R> Group<R> {
 /// librdkafka only sends each member's own subscription data back to it.
 pub(crate) const STICKY_ASSIGNORS: [&str; 2] = ["sticky", "cooperative-sticky"];
 
-fn take_over_member(
+fn convert_member(
     member: MigratingMember,
     epoch: i32,
     assignor: &str,

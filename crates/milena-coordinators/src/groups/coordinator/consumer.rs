@@ -130,9 +130,9 @@ impl<R> Slot<R> {
             if handover.members.len() > cx.config.consumer_max_size {
                 return refuse("the classic group has more members than group.consumer.max.size allows");
             }
-            let (group, taken_over) = consumer::Group::take_over(&group_id, handover, &*known.topics)?;
+            let (group, converted) = consumer::Group::from_handover(&group_id, handover, &*known.topics)?;
             next = group;
-            records.extend(taken_over);
+            records.extend(converted);
             next.loaded(cx);
             cx.out.events.push(Event::Converted { group_id: group_id.to_string(), to: "consumer" });
         }
@@ -150,7 +150,7 @@ impl<R> Slot<R> {
         let group_id = group.group_id().clone();
         let handover = group.hand_over(&*known.topics);
         let mut records = group.delete();
-        let (group, record) = classic::Group::take_over(group_id.clone(), handover, cx);
+        let (group, record) = classic::Group::from_handover(group_id.clone(), handover, cx);
         records.push(record);
         self.group = Group::Classic(group);
         cx.out.events.push(Event::Converted { group_id: group_id.to_string(), to: "classic" });

@@ -51,7 +51,7 @@ def test_blank_line_is_skipped_for_a_schema(start_broker):
 def test_utf16_is_refused_and_binary_values_are_kept(cli, tmp_path):
     file = tmp_path / "input"
     texts = ["\ufeff上海\r\n", "\ufeffk", "k:für\nk:b\n", "hello"]
-    texts += ["\ufeffпривет мир", "\ufeff\x1b[31mОшибка соединения\r\n"]
+    texts += ["\ufeffпривет", "\ufeffпривет\nпока\n", "\ufeff\x1b[31mОшибка соединения\r\n"]
     for content in [text.encode(f"utf-16-{order}") for text in texts for order in ("le", "be")]:
         file.write_bytes(content)
         assert "line 1 is UTF-16; save as UTF-8" in cli("produce t", file, check=False).stderr

@@ -17,6 +17,8 @@ from schemas import breaks
 HERE = Path(__file__).resolve().parent
 REPOSITORY = HERE.parents[1]
 RELEASE = (HERE / "release").read_text().strip()
+# Each has an upgrade step in the changelog. Empty this set when the baseline moves.
+REMOVED_COMMANDS = {"milena backup downgrade"}
 
 
 def output(*command):
@@ -64,7 +66,8 @@ def flags(text):
 
 
 def commands(page):
-    return {(command, flag) for command, text in sections(page) for flag in ["", *flags(first_column(text))]}
+    kept = [(command, text) for command, text in sections(page) if command not in REMOVED_COMMANDS]
+    return {(command, flag) for command, text in kept for flag in ["", *flags(first_column(text))]}
 
 
 def config_keys(page):

@@ -85,8 +85,8 @@ def test_nothing_is_skipped_once_the_group_has_moved(page: Page, stuck: Site) ->
 
 @pytest.mark.usefixtures("member")
 def test_a_member_that_stays_at_the_same_record(page: Page, stuck: Site) -> None:
-    assert "the same record for" in stuck.milena("groups", "describe", "billing", "--still-after", "0s")
-    assert stuck.milena("health", "--still-after", "1d").startswith("Healthy"), "old records alone say nothing"
+    assert "the same record for" in stuck.milena("groups", "describe", "billing", "--stalled-after", "0s")
+    assert stuck.milena("health", "--stalled-after", "1d").startswith("Healthy"), "old records alone say nothing"
     page.goto(stuck.url("#/groups/billing"))
     page.get_by_role("cell", name="biller").first.click()
     page.locator("tr.opened").get_by_role("button", name="Skip this record").click()
@@ -112,7 +112,7 @@ def test_an_open_transaction_is_named_and_its_marker_is_no_record(page: Page, st
     expect(page.get_by_role("row", name="checkout-7")).to_contain_text("orders:0")
     producer.abort_transaction()
     expect(page.locator("main")).to_contain_text("No transaction is open")
-    assert standalone.milena("health", "--still-after", "0s").startswith("Healthy")
+    assert standalone.milena("health", "--stalled-after", "0s").startswith("Healthy")
     standalone.produce("orders", [("k", "bad"), ("k", "good")])
     page.go_back()
     page.get_by_role("button", name="Skip this record").click()

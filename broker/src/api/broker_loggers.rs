@@ -18,6 +18,7 @@ const LOGGER_SOURCE: i8 = 6;
 const LOGGERS: &[&str] = &[
     "kube_client",
     "kube_runtime",
+    "milena_archive",
     "milena_archive_io",
     "milena_broker",
     "milena_broker::api",

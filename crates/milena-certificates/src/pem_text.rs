@@ -21,8 +21,8 @@ pub enum NotPem {
     /// The private key is password-protected.
     #[error("the private key is encrypted: decrypt it with `openssl pkey -in FILE`")]
     Encrypted,
-    /// A section is in UTF-16, but the text does not start with a byte order mark.
-    #[error("the PEM text is UTF-16 without a byte order mark: save as UTF-8")]
+    /// A section is not in the encoding that the start of the text selects.
+    #[error("the PEM text mixes encodings, or is UTF-16 without a byte order mark: save as UTF-8")]
     Utf16,
 }
 
@@ -64,10 +64,16 @@ pub fn read_private_key(text: &[u8]) -> Result<PrivateKeyDer<'static>, NotPem> {
     }
 }
 
-/// Decodes a PEM file. Refuses a section in UTF-16 without a byte order mark, which would otherwise be skipped.
+/// Decodes a PEM file. Refuses a section in another encoding than the file's, which would otherwise be skipped.
 fn decode(bytes: &[u8]) -> Result<milena_text::Text, NotPem> {
     let text = milena_text::decode(bytes);
-    if text.lossy().contains("-\0B\0E\0G\0I\0N") { Err(NotPem::Utf16) } else { Ok(text) }
+    let is_utf16 = matches!(bytes, [0xff, 0xfe, ..] | [0xfe, 0xff, ..]);
+    let has_ascii_section = || bytes.windows(6).any(|window| window == b"-BEGIN");
+    if text.lossy().contains("-\0B\0E\0G\0I\0N") || is_utf16 && has_ascii_section() {
+        Err(NotPem::Utf16)
+    } else {
+        Ok(text)
+    }
 }
 
 /// Returns each section's label and body. The body is `None` if the section is unterminated.
@@ -85,7 +91,7 @@ fn sections(text: &str) -> impl Iterator<Item = (&str, Option<&str>)> {
 /// Decodes base64, ignoring line breaks. These may be a literal `\n` if the text passed through a shell or JSON.
 fn bytes(body: &str) -> Option<Vec<u8>> {
     let body = body.replace("\\r", "").replace("\\n", "\n");
-    let letters: String = body.split_whitespace().collect();
+    let letters: String = body.chars().filter(char::is_ascii_graphic).collect();
     BASE64_STANDARD.decode(letters).ok()
 }
 
@@ -108,7 +114,7 @@ mod tests {
             |text| text.replace('\n', " "),
             |text| text.replace('\n', "\\n"),
             |text| text.replace('\n', "\n    "),
-            |text| text.replace('\n', "\n\u{a0}\u{a0}"),
+            |text| text.replace('\n', "\n\u{a0}\u{200b}"),
             |text| format!("\u{feff}Bag Attributes: für\n{text}"),
             |text| text.trim_end().to_owned(),
         ];
@@ -119,6 +125,8 @@ mod tests {
                 assert_eq!(read_private_key(&bytes).as_ref(), Ok(&secret), "{number}");
             }
         }
+        let mixed = [utf16(&format!("\u{feff}{certificate}")), certificate.as_bytes().to_vec()].concat();
+        assert_eq!(read_certificates(&mixed), Err(NotPem::Utf16));
         assert_eq!(read_private_key(&utf16(key)), Err(NotPem::Utf16));
         assert_eq!(
             read_certificates(&[certificate.as_bytes(), &utf16(certificate)].concat()),

@@ -61,9 +61,9 @@ impl Text {
     /// Checks a `value` that was parsed from this text, starting at `first_line` or later.
     ///
     /// # Errors
-    /// The value did not decode, or contains NUL. U+FFFD is accepted if the whole text decoded.
+    /// The value did not decode, or contains a NUL that was not escaped. U+FFFD is accepted if the whole text decoded.
     pub fn check(&self, value: &str, first_line: usize) -> Result<(), Error> {
-        let cause_of = |part: &str| match part.contains('\0') {
+        let cause_of = |part: &str| match part.contains('\0') && self.text.contains('\0') {
             true => Some(Cause::Nul),
             false => (self.has_errors && part.contains('\u{fffd}')).then_some(Cause::Undecodable),
         };
@@ -122,6 +122,11 @@ mod tests {
                 [decode(&bytes).strict().err(), yaml::decode(&bytes).err(), properties::read(&bytes).err()];
             assert_eq!(errors.map(|error| error.map(|error| error.cause)), [Some(Cause::Nul); 3]);
         }
+    }
+
+    #[test]
+    fn escaped_nul_is_a_value() {
+        assert_eq!(decode(br#"escape: "\0""#).check("\0", 1), Ok(()));
     }
 
     #[test]

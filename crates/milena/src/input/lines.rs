@@ -92,21 +92,25 @@ fn utf16_error(line: u64) -> io::Error {
 
 /// Returns whether the input starts with a UTF-16 byte order mark and continues as text.
 fn is_marked_utf16(start: &[u8]) -> bool {
-    matches!(start, [0xff, 0xfe, ..] | [0xfe, 0xff, ..]) && {
+    matches!(start, [0xff, 0xfe, ..] | [0xfe, 0xff, ..]) && start.len().is_multiple_of(2) && {
         let text = milena_text::decode(start);
         // The buffer may end within a character.
         let text = text.lossy().trim_end_matches('\u{fffd}');
-        // Most pairs of bytes are printable, so binary data is ruled out only by some ASCII.
-        text.contains(|it: char| it.is_ascii() && it != '\n')
-            && !text.contains(|it: char| it == '\u{fffd}' || it.is_control() && !"\t\r\n\x1b".contains(it))
+        // Most pairs of bytes are printable, so it takes ASCII or an alphabetic word to rule out binary data.
+        let is_word = start.len() > 10 && text.chars().all(|it| it < '\u{800}');
+        (is_word || text.contains(|it: char| it.is_ascii()))
+            && !text
+                .contains(|it: char| it == '\u{fffd}' || it.is_control() && !"\t\r\n\x1a\x1b".contains(it))
     }
 }
 
-/// Returns whether a line, including its end, is at least 4 Latin characters with a NUL byte between each two.
+/// Returns whether most of a line consists of Latin characters that are each followed by a single NUL byte.
 fn is_unmarked_utf16(line: &[u8]) -> bool {
-    let line = line.strip_prefix(b"\0").unwrap_or(line);
-    let is_latin = |byte: &u8| matches!(byte, b'\t' | b'\n' | b'\r' | b' '..=b'~' | 0xc0..=0xfe);
-    line.len() >= 7 && line.chunks(2).all(|unit| matches!(unit, [byte] | [byte, 0] if is_latin(byte)))
+    let is_latin = |pair: &&[u8]| matches!(pair, [b'\t' | b'\r' | b' '..=b'~' | 0xc0..=0xfe, 0]);
+    line.contains(&0) && !line.windows(2).any(|pair| pair == [0, 0]) && {
+        let characters = line.windows(2).filter(is_latin).count();
+        characters >= 3 && characters * 4 > line.len()
+    }
 }
 
 #[cfg(test)]
@@ -133,11 +137,20 @@ mod tests {
                     before.iter().copied().chain(text.encode_utf16().flat_map(order)).collect();
                 read_all(&input).unwrap_err().to_string()
             };
-            for text in ["\u{feff}上海\r\n", "\u{feff}k", "\u{feff}\x1b[31mОшибка\n", "k:für\nk:b\n", "hello"]
-            {
+            for text in [
+                "\u{feff}上海\r\n",
+                "\u{feff}k",
+                "\u{feff}\x1b[31mОшибка\n",
+                "k:für\nk:b\n",
+                "hello",
+                "\u{feff}上海\n北京\n",
+                "\u{feff}привет",
+                "\u{feff}a\r\n\x1a",
+                "O’Neil, Łódź\nb",
+            ] {
                 assert!(refusal(b"", text).starts_with("line 1 is UTF-16; save as UTF-8"), "{text}");
             }
-            assert!(refusal(b"a\r\nb\r\n", "k:b\r\n").starts_with("line 3 is UTF-16"));
+            assert!(refusal(b"a\r\nb\r\n", "price: 5 €\r\n").starts_with("line 3 is UTF-16"));
         }
     }
 
@@ -148,7 +161,7 @@ mod tests {
             &b"f\xfcr\ngr\xf6\xdfe"[..],
             b"\xff\xfe\0\x01",
             b"\xfe\xffabc\na",
-            b"\xff\xfe\x01\x02\n\0\x01\x02",
+            b"\xff\xfe\x01\x02\n\0\x01",
             b"a\0b\0\n\0\0\0\0\x01a",
             b"\xff\0\xff\0\xff\0\xff\0",
             b"\x80\r\0\n\0",

@@ -67,8 +67,32 @@ pub(crate) fn subject_and_version(text: &str) -> (&str, Option<i32>) {
 
 /// Reads a schema's text from a file, or from standard input for `-`.
 pub(crate) fn read_text(file: &Path) -> Result<String, CommandError> {
-    let text = milena_text::decode(&read_bytes(file)?).strict();
-    text.map_err(|error| CommandError::new(error).context(file.display()))
+    let text = milena_text::decode(&read_bytes(file)?);
+    let checked = code(text.lossy()).try_for_each(|part| text.check(part, 1));
+    checked.map_err(|error| CommandError::new(error).context(file.display()))?;
+    Ok(text.lossy().to_owned())
+}
+
+/// Returns the parts of a schema that are outside its `//` and `/* */` comments.
+fn code(mut rest: &str) -> impl Iterator<Item = &str> {
+    std::iter::from_fn(move || {
+        let (mut quote, mut is_escaped) = (None, false);
+        let comment = rest.char_indices().find(|&(at, character)| {
+            match quote {
+                Some(_) if is_escaped => is_escaped = false,
+                Some(_) if character == '\\' => is_escaped = true,
+                Some(open) if character == open => quote = None,
+                None if matches!(character, '"' | '\'') => quote = Some(character),
+                _ => {}
+            }
+            quote.is_none() && matches!(rest.get(at..at + 2), Some("//" | "/*"))
+        });
+        let (code, comment) = rest.split_at(comment.map_or(rest.len(), |(at, _)| at));
+        let end = if comment.starts_with("//") { "\n" } else { "*/" };
+        let was_empty = rest.is_empty();
+        rest = comment.split_once(end).map_or("", |(_, after)| after);
+        (!was_empty).then_some(code)
+    })
 }
 
 /// Reads a file, or standard input for `-`.
@@ -221,5 +245,11 @@ mod tests {
         ] {
             assert!(read(spec).unwrap_err().contains(says), "{spec}");
         }
+    }
+
+    #[test]
+    fn only_comments_are_left_out_of_the_code() {
+        let text = "// a\nb /* c\n */ \"d\\\" // e\" 'f/*' // g";
+        assert_eq!(super::code(text).collect::<String>(), "b  \"d\\\" // e\" 'f/*' ");
     }
 }

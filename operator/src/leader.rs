@@ -46,14 +46,20 @@ const PERIOD: Duration = Duration::from_millis(500);
 /// lead while the API server is overloaded. A leader that was replaced sooner learns that from its next renewal.
 const DEADLINE: Duration = Duration::from_secs(10);
 
+/// Number of reads, one per [`PERIOD`], that must find the Lease unchanged before a replica leads despite a closed
+/// [`UpgradeGate`]. They outlast a restart of the previous operator. Counting reads ignores an API server outage.
+const READS_UNTIL_ABANDONED: u32 = 30;
+
 /// An operator replica that competes for the leader election Lease.
 pub(crate) struct Candidate {
     api: Api<Lease>,
     name: String,
     identity: String,
     watches_all: bool,
-    /// Until this gate opens, the replica only reads the Lease.
+    /// Until this gate opens, the replica leaves the Lease to the previous operator.
     gate: watch::Receiver<UpgradeGate>,
+    /// The Lease as it was last read while the gate was closed, and the number of reads that found it unchanged.
+    unchanged: (Option<LeaseSpec>, u32),
     /// Whether this replica holds the Lease, sent after every response from the API server.
     holds_lease: watch::Sender<bool>,
     /// The Lease as this process last wrote it.
@@ -85,6 +91,7 @@ impl Candidate {
             identity,
             watches_all: context.scope == Scope::All,
             gate,
+            unchanged: (None, 0),
             holds_lease,
             held: None,
             seen: None,
@@ -186,7 +193,20 @@ impl Candidate {
     }
 
     fn may_lead(&self) -> bool {
-        *self.gate.borrow() == UpgradeGate::Open
+        *self.gate.borrow() == UpgradeGate::Open || self.unchanged.1 >= READS_UNTIL_ABANDONED
+    }
+
+    /// Counts a read of the Lease while the gate is closed. Without a previous operator, waiting would leave every
+    /// cluster without elections, and nothing could upgrade the old brokers.
+    fn count_read(&mut self, spec: Option<&LeaseSpec>) {
+        if self.may_lead() || *self.gate.borrow() == UpgradeGate::Unchecked {
+            return;
+        }
+        let reads = if self.unchanged.0.as_ref() == spec { self.unchanged.1 + 1 } else { 0 };
+        self.unchanged = (spec.cloned(), reads);
+        if self.may_lead() {
+            tracing::warn!("no other operator is running; leading although some brokers are too old");
+        }
     }
 
     /// Acquires or renews the Lease. Returns whether this replica holds it.
@@ -198,7 +218,9 @@ impl Candidate {
                 Err(error) => return Err(error),
             }
         }
-        let Some(lease) = with_timeout(self.api.get_opt(&self.name)).await? else {
+        let lease = with_timeout(self.api.get_opt(&self.name)).await?;
+        self.count_read(lease.as_ref().and_then(|lease| lease.spec.as_ref()));
+        let Some(lease) = lease else {
             return if self.may_lead() { self.create().await } else { Ok(false) };
         };
         if self.is_behind(&lease) {

@@ -1,5 +1,6 @@
-//! Keeps a starting operator unready, and out of the leader election, while it sees a live broker that is too old
-//! for it. The Deployment's rolling update then keeps the previous operator, which can serve and upgrade that broker.
+//! Keeps a starting operator unready while it sees a live broker that is too old for it. The Deployment's rolling
+//! update then keeps the previous operator, which can serve and upgrade that broker. The unready replica leads only
+//! if no other operator does; see [`crate::leader`].
 //!
 //! The gate opens once and stays open: an operator that leads serves all clusters.
 
@@ -14,7 +15,7 @@ use crate::state::Clusters;
 /// Interval between checks while the gate is closed.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Whether this replica may become ready and lead.
+/// Whether this replica may become ready and compete for leadership.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum UpgradeGate {
     /// The operator has not listed the brokers yet.
@@ -47,7 +48,7 @@ pub(crate) async fn run(
             }
             sleep(CHECK_INTERVAL).await;
         }
-        tracing::info!("no unsupported broker is running; joining the leader election");
+        tracing::info!("no unsupported broker is running; becoming ready");
     }
     gate.send_replace(UpgradeGate::Open);
 }
@@ -63,7 +64,7 @@ fn describe_unsupported_brokers(clusters: &Clusters) -> Option<String> {
     names.sort();
     (!names.is_empty()).then(|| {
         format!(
-            "this operator is not starting, because brokers of these KafkaClusters are older than Milena 0.2.2, build \
+            "this operator is not ready, because brokers of these KafkaClusters are older than Milena 0.2.2, build \
              7e8fa368: {}. Upgrade the operator and these brokers to that build first, under a new image tag",
             names.join(", ")
         )

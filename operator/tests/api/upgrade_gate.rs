@@ -124,9 +124,33 @@ async fn while_renewing<T>(
     }
 }
 
+/// Runs `scenario` while a previous operator renews the leader election Lease.
+async fn while_previous_operator_leads<T>(client: &Client, scenario: impl Future<Output = T>) -> T {
+    let leases: Api<Lease> = Api::default_namespaced(client.clone());
+    let renew = async || {
+        let lease = json!({
+            "apiVersion": "coordination.k8s.io/v1", "kind": "Lease", "metadata": { "name": "milena" },
+            // The Lease is free at once, so only the gate keeps the new operator from taking it.
+            "spec": { "holderIdentity": "", "renewTime": MicroTime(Timestamp::now()) },
+        });
+        leases.patch("milena", &PatchParams::apply("previous"), &Patch::Apply(lease)).await.unwrap();
+    };
+    renew().await;
+    let renewals = async {
+        loop {
+            tokio::time::sleep(std::time::Duration::from_millis(100)).await;
+            renew().await;
+        }
+    };
+    tokio::select! {
+        result = scenario => result,
+        never = renewals => never,
+    }
+}
+
 async fn leader(client: &Client) -> Option<String> {
     let leases: Api<Lease> = Api::default_namespaced(client.clone());
-    leases.get_opt("milena").await.unwrap()?.spec?.holder_identity
+    leases.get_opt("milena").await.unwrap()?.spec?.holder_identity.filter(|holder| !holder.is_empty())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -144,28 +168,40 @@ async fn starting_operator_waits_until_old_brokers_are_upgraded_or_gone() {
     let brokers =
         |upgraded| [("without-pod", OLD), ("without-cluster", OLD), ("upgraded", upgraded), ("dying", OLD)];
 
-    let mut replica = while_renewing(client, &brokers(OLD), async {
-        let replica = Replica::start(&plane, "new");
-        let response =
-            replica.wait_for_readiness_response(": default/dying, default/upgraded. Upgrade").await;
-        assert!(response.starts_with("HTTP/1.1 503"), "{response}");
-        assert!(replica.get("/livez").await.unwrap().starts_with("HTTP/1.1 200"));
-        until("the log names the clusters", async || replica.log().find("default/dying, default/upgraded"))
+    let mut replica = while_previous_operator_leads(client, async {
+        let replica = while_renewing(client, &brokers(OLD), async {
+            let replica = Replica::start(&plane, "new");
+            let response =
+                replica.wait_for_readiness_response(": default/dying, default/upgraded. Upgrade").await;
+            assert!(response.starts_with("HTTP/1.1 503"), "{response}");
+            assert!(replica.get("/livez").await.unwrap().starts_with("HTTP/1.1 200"));
+            until("the log names the clusters", async || {
+                replica.log().find("default/dying, default/upgraded")
+            })
             .await;
+            replica
+        })
+        .await;
+
+        while_renewing(client, &brokers(SUPPORTED), async {
+            replica.wait_for_readiness_response(": default/dying. Upgrade").await;
+            assert_eq!(leader(client).await, None);
+        })
+        .await;
         replica
     })
     .await;
 
+    // Without a previous operator, the clusters must not be left without elections.
     while_renewing(client, &brokers(SUPPORTED), async {
+        until("the operator leads", async || leader(client).await.filter(|holder| holder == "new")).await;
         replica.wait_for_readiness_response(": default/dying. Upgrade").await;
-        assert_eq!(leader(client).await, None);
     })
     .await;
 
     // The last old broker stops renewing its Lease. The Leases without a pod or a cluster are still renewed.
     while_renewing(client, &brokers(SUPPORTED)[..3], async {
         replica.wait_for_readiness_response("200 OK").await;
-        until("the operator leads", async || leader(client).await.filter(|holder| holder == "new")).await;
     })
     .await;
 

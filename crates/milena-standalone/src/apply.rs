@@ -206,7 +206,7 @@ fn apply_mirror(
 fn check_user(store: &Store, manifests: &[Manifest], user: &KafkaUser) -> Result<(), String> {
     let name = user.metadata.name.as_deref().unwrap_or_default();
     let refused = |error: String| format!("KafkaUser {name}: {error}");
-    password(manifests, user, |_| false).map_err(refused)?;
+    password(store, manifests, user).map_err(refused)?;
     match store.user(name) {
         Some(old) if old.user_name() != user.user_name() => Err(refused(format!(
             "the user's name cannot change from '{}' to '{}'",
@@ -256,10 +256,7 @@ fn apply_user(store: &mut Store, manifests: &[Manifest], user: &KafkaUser) -> Re
         store.remove_user(name).map_err(|error| error.to_string())?;
     }
     let user_name = user.user_name();
-    let is_in_effect = |password: &str| {
-        store.credentials_of(&user_name).is_some_and(|known| is_password_for_all(known, password))
-    };
-    if let Some(password) = password(manifests, user, is_in_effect)?.filter(|it| !is_in_effect(it)) {
+    if let Some(password) = password(store, manifests, user)?.filter(|it| !is_in_effect(store, user, it)) {
         is_new = true;
         let new = user_credentials(&user_name, &password, rand::random());
         let edit: CredentialEdit = Box::new(move |credentials| *credentials = new.clone());
@@ -269,12 +266,12 @@ fn apply_user(store: &mut Store, manifests: &[Manifest], user: &KafkaUser) -> Re
     Ok(is_new.then(|| format!("kafkauser/{name} {what}")))
 }
 
+fn is_in_effect(store: &Store, user: &KafkaUser, password: &str) -> bool {
+    store.credentials_of(&user.user_name()).is_some_and(|known| is_password_for_all(known, password))
+}
+
 /// Returns the user's password, if its authentication type needs one.
-fn password(
-    manifests: &[Manifest],
-    user: &KafkaUser,
-    is_in_effect: impl Fn(&str) -> bool,
-) -> Result<Option<String>, String> {
+fn password(store: &Store, manifests: &[Manifest], user: &KafkaUser) -> Result<Option<String>, String> {
     let Some(authentication) = &user.spec.authentication else { return Ok(None) };
     match authentication.kind {
         UserAuthenticationType::ScramSha256 | UserAuthenticationType::ScramSha512 => {}
@@ -301,7 +298,7 @@ fn password(
     // A password in use must not change, because clients send it. It may include a byte order mark, or come
     // from UTF-16 without one.
     let raw = str::from_utf8(&value.0).into_iter().flat_map(|raw| [trim(raw), trim(&raw.replace('\0', ""))]);
-    let in_use = raw.filter(|raw| Ok(raw) != decoded.as_ref()).find(|raw| is_in_effect(raw));
+    let in_use = raw.filter(|raw| Ok(raw) != decoded.as_ref()).find(|raw| is_in_effect(store, user, raw));
     match in_use.map_or(decoded, Ok) {
         Ok(password) if password.is_empty() => Err(format!("{key} of Secret {name} is empty")),
         Ok(password) => Ok(Some(password)),

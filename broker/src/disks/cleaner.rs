@@ -15,8 +15,9 @@ use std::{
 
 use milena_config::BrokerConfig;
 use milena_node::{
+    file_remover::FileRemover,
     metrics::CleanerMetrics,
-    retention::{FileRemover, cleaner_limits, retain},
+    retention::{cleaner_limits, retain},
 };
 use milena_replicas::{Hosted, Partition, clock};
 use milena_storage::{CleanStats, Cleanable, CleanerLimits, Pace, StorageError, Throttle, read_ahead_if};

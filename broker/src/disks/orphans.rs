@@ -6,7 +6,7 @@
 use std::collections::HashSet;
 
 use milena_control::cluster::ClusterImage;
-use milena_node::retention::FileRemover;
+use milena_node::file_remover::FileRemover;
 use milena_records::deletion;
 use milena_replicas::Hosted;
 use milena_storage::{Garbage, LogDir, LogDirs, PartitionDir, StorageError, TopicPartition};

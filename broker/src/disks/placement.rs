@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use milena_crds::partition::PartitionState;
-use milena_node::retention::FileRemover;
+use milena_node::file_remover::FileRemover;
 use milena_replicas::Hosted;
 use milena_storage::{LogDir, LogDirs, TopicPartition};
 use tracing::{error, info};

@@ -10,6 +10,7 @@ pub mod advertised;
 pub mod assignments;
 pub mod audit;
 pub mod auth;
+pub mod file_remover;
 pub mod memory;
 pub mod metrics;
 pub mod node;

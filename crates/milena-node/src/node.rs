@@ -32,9 +32,9 @@ use crate::{
     advertised::Advertised,
     audit::AuditLog,
     auth::{authorization::Authorizer, quotas::QuotaBuckets},
+    file_remover::FileRemover,
     memory::{self, MemoryPool},
     metrics::{Crossing, Metrics},
-    retention::FileRemover,
     throttle::Throttles,
     transport_state::TransportState,
 };

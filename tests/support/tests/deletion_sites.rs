@@ -9,16 +9,17 @@ const MODULE: &str = "crates/milena-records/src/deletion.rs";
 /// Calls that destroy records, offsets or restore points.
 const DESTRUCTIVE: &[&str] = &[
     ".delete_first(",
-    ".delete_for_good(",
     ".delete_partition(",
     ".delete_records(",
     ".drop_below(",
     ".raise_start(",
+    ".request_permanent_deletion(",
     ".retention(",
     ".set_log_start_offset(",
     ".should_retain(",
     ".truncate_fully_and_start_at(",
     ".truncate_to(",
+    "report(BrokerReport::PurgeTopic",
     "FollowerStep::Truncate(",
     "Garbage::directory(",
     "archive.delete(",
@@ -49,7 +50,6 @@ const SITES: &[(&str, usize, Grounds)] = &[
     ("crates/milena-archive-io/src/tiering/deleted.rs", 1, Asks(&["may_delete_topic_objects"])),
     ("crates/milena-archive/src/catalog/claim.rs", 3, Asks(&["may_delete_prefix"])),
     ("crates/milena-archive/src/catalog/points.rs", 4, Asks(&["may_expire", "may_delete_pack"])),
-    ("crates/milena-archive/src/catalog/store.rs", 1, Asks(&["may_expire"])),
     ("crates/milena-archive/src/tier/archive.rs", 1, Follows("its callers")),
     (
         "crates/milena-archive/src/tier/keeper.rs",

@@ -12,10 +12,7 @@ use milena_archive::tier::{Archive, ArchivedLog, Keeper, LocalLog, Policy, TierE
 use milena_config::{BrokerConfig, TopicConfig};
 use milena_control::cluster::{ClusterImage, OBJECT_STORAGE};
 use milena_crds::partition::PartitionKey;
-use milena_node::{
-    node::Node,
-    retention::{self, FileRemover},
-};
+use milena_node::{file_remover::FileRemover, node::Node, retention};
 use milena_replicas::{Partition, ReplicaScanner, clock};
 use milena_storage::{TierConfig, clock::trusted_now_ms};
 use tokio::{

@@ -199,12 +199,13 @@ impl Candidate {
     /// Counts a read of the Lease while the gate is closed. Without a previous operator, waiting would leave every
     /// cluster without elections, and nothing could upgrade the old brokers.
     fn count_read(&mut self, spec: Option<&LeaseSpec>) {
-        if self.may_lead() || *self.gate.borrow() == UpgradeGate::Unchecked {
+        let is_ours = spec.and_then(|spec| spec.holder_identity.as_ref()) == Some(&self.identity);
+        if is_ours || !matches!(*self.gate.borrow(), UpgradeGate::Closed(_)) {
             return;
         }
-        let reads = if self.unchanged.0.as_ref() == spec { self.unchanged.1 + 1 } else { 0 };
+        let reads = if self.unchanged.0.as_ref() == spec { self.unchanged.1.saturating_add(1) } else { 0 };
         self.unchanged = (spec.cloned(), reads);
-        if self.may_lead() {
+        if reads == READS_UNTIL_ABANDONED {
             tracing::warn!("no other operator is running; leading although some brokers are too old");
         }
     }

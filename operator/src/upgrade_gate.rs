@@ -43,8 +43,10 @@ pub(crate) async fn run(
         }
         while let Some(message) = describe_unsupported_brokers(&clusters) {
             let closed = UpgradeGate::Closed(message.clone());
-            if gate.send_replace(closed.clone()) != closed {
+            // Each notification makes the candidate read its Lease, so send only changes.
+            if *gate.borrow() != closed {
                 tracing::warn!("{message}");
+                gate.send_replace(closed);
             }
             sleep(CHECK_INTERVAL).await;
         }

@@ -1,4 +1,4 @@
-//! Finds the brokers that keep a starting operator from leading; see [`crate::upgrade_gate`].
+//! Finds the brokers that keep a starting operator unready; see [`crate::upgrade_gate`].
 
 use std::time::Duration;
 

@@ -104,13 +104,17 @@ fn is_marked_utf16(start: &[u8]) -> bool {
     }
 }
 
-/// Returns whether most of a line consists of Latin characters that are each followed by a single NUL byte.
+/// Returns whether a line ends in a UTF-16 CRLF, or mostly consists of Latin characters in UTF-16.
 fn is_unmarked_utf16(line: &[u8]) -> bool {
-    let is_latin = |pair: &&[u8]| matches!(pair, [b'\t' | b'\r' | b' '..=b'~' | 0xc0..=0xfe, 0]);
-    line.contains(&0) && !line.windows(2).any(|pair| pair == [0, 0]) && {
-        let characters = line.windows(2).filter(is_latin).count();
+    let is_latin = |unit: &&[u8]| matches!(unit, [b'\t' | b'\r' | b' '..=b'~' | 0xc0..=0xfe, 0]);
+    let is_mostly_latin = |units: &[u8]| {
+        let characters = units.chunks(2).filter(is_latin).count();
         characters >= 3 && characters * 4 > line.len()
-    }
+    };
+    line.len() >= 7
+        && line.contains(&0)
+        && !line.windows(2).any(|pair| pair == [0, 0])
+        && (line.ends_with(b"\r\0\n") || is_mostly_latin(line) || line.get(1..).is_some_and(is_mostly_latin))
 }
 
 #[cfg(test)]
@@ -151,6 +155,7 @@ mod tests {
                 assert!(refusal(b"", text).starts_with("line 1 is UTF-16; save as UTF-8"), "{text}");
             }
             assert!(refusal(b"a\r\nb\r\n", "price: 5 €\r\n").starts_with("line 3 is UTF-16"));
+            assert!(refusal(b"a\r\n", "привет\r\n").starts_with("line 2 is UTF-16"));
         }
     }
 
@@ -165,6 +170,7 @@ mod tests {
             b"a\0b\0\n\0\0\0\0\x01a",
             b"\xff\0\xff\0\xff\0\xff\0",
             b"\x80\r\0\n\0",
+            b"1\0US\0NY\0M\na",
             &number,
         ] {
             assert_eq!(read_all(input).unwrap().join(&b'\n'), input);

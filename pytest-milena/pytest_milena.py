@@ -103,7 +103,7 @@ class Broker:
         return (self._root / "log").read_text(errors="replace")
 
     def stop_broker(self, number):
-        """Stops one of several brokers. The others take over leadership of its partitions."""
+        """Stops one of several brokers. Its partitions fail over to the others."""
         self._order("stop", number)
 
     def start_broker(self, number):

@@ -163,7 +163,7 @@ pub struct Cli {
 /// Commands sent to the process that runs on the same data directory.
 #[derive(Clone, Debug, clap::Subcommand)]
 pub enum Command {
-    /// Stop one broker of a multi-broker process; the others take over its partitions.
+    /// Stop one broker of a multi-broker process; its partitions fail over to the others.
     Stop {
         /// Broker ID.
         broker: i32,

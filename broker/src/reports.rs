@@ -76,7 +76,7 @@ pub(crate) fn log_ends(
     requested: impl IntoIterator<Item = (PartitionKey, log_ends::PartitionRequest)>,
 ) -> log_ends::Response {
     let view = node.view();
-    if view.image.unkept {
+    if view.image.cache_write_failed {
         // Report nothing while the latest metadata is not saved on disk. A replica that reports its log end
         // offset promises to reject older leader epochs. The broker relies on the saved metadata to keep that
         // promise after a restart.
@@ -109,7 +109,7 @@ pub(crate) fn log_ends(
 /// if the metadata is not loaded yet, or a directory cannot be read.
 fn disk_topics(node: &Node, after: Option<Uuid>) -> Option<BTreeMap<Uuid, DiskTopic>> {
     let view = node.view();
-    if !node.is_ready() || view.image.from_memory {
+    if !node.is_ready() || view.image.from_cache {
         return None;
     }
     let is_wanted = |id: Uuid| after.is_none_or(|after| id > after) && !view.image.deleted.contains(&id);

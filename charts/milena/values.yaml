@@ -15,8 +15,8 @@ operator:
     # Defaults to Never for images under milena.dev/, which are not published and must be loaded onto the
     # nodes, and to IfNotPresent for all others. Set it if your own registry mirror serves milena.dev.
     pullPolicy: ""
-  # One replica holds the leader Lease, and another takes over within 4 s if its node fails. Failover of
-  # brokers on that node waits for the takeover. With 1 replica it waits until Kubernetes reschedules the
+  # One replica holds the leader Lease, and another acquires it within 4 s if its node fails. Failover of
+  # brokers on that node waits until then. With 1 replica it waits until Kubernetes reschedules the
   # operator, which takes 5 minutes by default.
   replicas: 2
   resources:

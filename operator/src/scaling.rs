@@ -148,7 +148,7 @@ impl Server {
             return Ok(respond(StatusCode::OK, values(metric, &query, &value).to_string().into()));
         }
         if caller == Caller::Replica {
-            return Err(ErrorResponse::unavailable("another replica of the operator is taking over"));
+            return Err(ErrorResponse::unavailable("another replica of the operator is becoming active"));
         }
         let (status, body) = relay::relay_to_leader(&self.context, &credentials, &request.uri).await?;
         Ok(respond(status, body))

@@ -24,8 +24,8 @@ pub(super) fn broker_zones(image: &ClusterImage, is_standalone: bool) -> BrokerZ
 ///
 /// New leaders get a thread each, because the leader of a compacted log syncs its leader epoch to disk. Concurrent
 /// syncs share their round trips to a cloud volume.
-pub(super) fn apply(me: i32, hosted: &Hosted, topics: &[Arc<Topic>], zones: &BrokerZones, from_memory: bool) {
-    let source = if from_memory { Source::Memory } else { Source::Store };
+pub(super) fn apply(me: i32, hosted: &Hosted, topics: &[Arc<Topic>], zones: &BrokerZones, from_cache: bool) {
+    let source = if from_cache { Source::Memory } else { Source::Store };
     let all = topics.iter().filter_map(|topic| Some((topic, hosted.topic(topic.id)?)));
     let replicas: Vec<(&Arc<Partition>, Option<&PartitionState>)> = all
         .flat_map(|(topic, open)| open.open.iter().map(|(index, replica)| (replica, topic.partition(*index))))

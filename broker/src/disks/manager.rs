@@ -187,7 +187,8 @@ impl Manager {
         // Logs of unknown topics need another scan once their topic is deleted or brought back.
         let is_settled =
             |id: &Uuid| !view.image.known.contains(id) && (is_gone(id) || image.known.contains(id));
-        if (!view.image.away.ptr_eq(&image.away) && view.image.away.keys().any(is_gone))
+        if (!view.image.soft_deleted.ptr_eq(&image.soft_deleted)
+            && view.image.soft_deleted.keys().any(is_gone))
             || self.closed_topics.iter().flatten().any(is_settled)
         {
             self.orphans_scanned = false;
@@ -198,8 +199,8 @@ impl Manager {
         // Wake fetches that wait on removed replicas, so that they see the new metadata image.
         moved.iter().for_each(|replica| replica.announce_change());
         self.metrics_stale = true;
-        let older = self.node.view().image.older;
-        self.node.metrics.older_states.set(i64::try_from(older).unwrap_or(i64::MAX));
+        let stale_states = self.node.view().image.stale_states;
+        self.node.metrics.older_states.set(i64::try_from(stale_states).unwrap_or(i64::MAX));
         self.scan_orphans();
         self.report_unserved();
     }
@@ -273,7 +274,7 @@ impl Manager {
     /// the on-disk cache.
     fn scan_orphans(&mut self) {
         let view = self.node.view();
-        if self.orphans_scanned || view.image.from_memory {
+        if self.orphans_scanned || view.image.from_cache {
             return;
         }
         match block_in_place(|| {
@@ -326,7 +327,7 @@ impl Manager {
         self.header_trust.update(&self.node, image);
         self.drop_deleted(image);
         self.close_soft_deleted(image);
-        for topic in changed.iter().filter(|_| !image.from_memory) {
+        for topic in changed.iter().filter(|_| !image.from_cache) {
             moved.extend(removals::remove_reassigned(&mut hosted, topic, self.me.broker));
         }
         moved.iter().for_each(|replica| self.peers.assign(replica));
@@ -357,7 +358,7 @@ impl Manager {
             give_bucket,
         };
         let returned = opener.open(&mut hosted, openings);
-        leadership::apply(self.node.id, &hosted, &changed, &self.zones, image.from_memory);
+        leadership::apply(self.node.id, &hosted, &changed, &self.zones, image.from_cache);
         self.reopened.end_transactions(&self.node, &self.coordinators, image, returned);
         for topic in changed.iter().filter_map(|topic| hosted.topic(topic.id)) {
             topic.open.values().for_each(|replica| self.peers.assign(replica));
@@ -386,7 +387,7 @@ impl Manager {
             let name = hidden.open.values().next().map(|replica| &replica.topic);
             let now = image.topic_by_id(*id).map(|topic| &topic.name);
             let is_taken = name.is_some_and(|name| image.topic(name).is_some_and(|topic| topic.id != *id));
-            (image.away.contains_key(id) || is_taken || (now.is_some() && now != name)).then_some(*id)
+            (image.soft_deleted.contains_key(id) || is_taken || (now.is_some() && now != name)).then_some(*id)
         };
         let closing: Vec<Uuid> = self.hidden.iter().filter_map(closes).collect();
         for id in closing {

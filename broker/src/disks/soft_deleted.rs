@@ -108,7 +108,7 @@ impl Reopened {
         new: Vec<Arc<Partition>>,
     ) {
         let rollback = node.control.rollback_report();
-        self.deleted.extend(image.away.keys().filter(|id| !rollback.missing.contains_key(id)));
+        self.deleted.extend(image.soft_deleted.keys().filter(|id| !rollback.missing.contains_key(id)));
         self.replicas.extend(new);
         let led = self.replicas.extract_if(.., |replica| replica.is_leader());
         let (deleted, missing): (Vec<_>, Vec<_>) =
@@ -152,7 +152,7 @@ fn end_open_transactions(replica: &Partition) {
 /// Returns the bytes that soft-deleted and missing topics use on this broker, by topic ID.
 pub(crate) fn sizes_of_restorable(node: &Node) -> Result<HashMap<Uuid, u64>, StorageError> {
     let (view, rollback) = (node.view(), node.control.rollback_report());
-    let topics = view.image.away.keys().chain(rollback.missing.keys()).copied().collect();
+    let topics = view.image.soft_deleted.keys().chain(rollback.missing.keys()).copied().collect();
     sizes_of_closed(&node.dirs, &view.hosted, &topics)
 }
 
@@ -183,7 +183,7 @@ pub(crate) fn purge_if_low_on_space(dirs: &LogDirs, node: &Node) {
     let mut short = dirs.in_service().filter(|dir| dir.is_low_on_space()).peekable();
     // Do not purge a topic while deleted log files are still being removed from disk, because their removal
     // may free enough space.
-    if view.image.away.is_empty() || short.peek().is_none() || node.remover.is_busy() {
+    if view.image.soft_deleted.is_empty() || short.peek().is_none() || node.remover.is_busy() {
         return;
     }
     let rollback = node.control.rollback_report();
@@ -193,7 +193,7 @@ pub(crate) fn purge_if_low_on_space(dirs: &LogDirs, node: &Node) {
             let may_purge =
                 |id: &Uuid| deletion::may_purge_topic(dir.is_low_on_space(), rollback.may_be_missing(*id));
             let id = log.topic_id.filter(may_purge)?;
-            Some((id, view.image.away.get(&id)?))
+            Some((id, view.image.soft_deleted.get(&id)?))
         };
         logs.sort_by_cached_key(|log| topic_of(log).map(|(id, it)| (it.deleted.0, it.by_client_ms, id)));
         let (mut purged, mut missing_bytes) = (PermanentDeletions::default(), dir.missing_space());

@@ -47,7 +47,7 @@ impl StartupConfig {
         if image.cluster_id.is_empty() {
             return self;
         }
-        let file = match image.from_memory {
+        let file = match image.from_cache {
             true => with_retention_of(self.file.all(), &image.settings.all, ""),
             false => image.settings.all.clone(),
         };
@@ -75,7 +75,7 @@ impl StartupConfig {
         Layers {
             own: former.with(&own),
             all: checked(&only(&image.settings.all, is_dynamic)),
-            start: checked(&file).with(&self.given).with_cluster_defaults(&image.settings.usual),
+            start: checked(&file).with(&self.given).with_cluster_defaults(&image.settings.cluster_defaults),
             groups: checked_groups(&image.settings.groups),
         }
     }
@@ -214,7 +214,7 @@ mod tests {
         };
         let published = image(&[(RESTART, "70")], &[]);
         assert_eq!(start(&published), "70", "somebody has written another ConfigMap");
-        assert_eq!(start(&ClusterImage { from_memory: true, ..published }), "60");
+        assert_eq!(start(&ClusterImage { from_cache: true, ..published }), "60");
         assert_eq!(start(&ClusterImage::default()), "60");
     }
 
@@ -225,7 +225,7 @@ mod tests {
         let started = started(&[(HOURS, "1"), (OFFSETS, "1")], &[]);
         let current = image(&[(HOURS, "720"), (OFFSETS, "99")], &[]);
         assert_eq!(started.layers(1, &current).effective().text(HOURS), "720");
-        let cached = ClusterImage { from_memory: true, ..current };
+        let cached = ClusterImage { from_cache: true, ..current };
         assert_eq!(started.in_cluster(&cached).layers(1, &cached).effective().text(OFFSETS), "99");
     }
 

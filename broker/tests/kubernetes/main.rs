@@ -165,7 +165,7 @@ async fn restart_without_the_kafka_cluster_keeps_authorization_and_listeners() {
     assert_eq!(*broker.listeners(0).borrow(), *listeners.borrow());
 
     scene.make_cluster().await;
-    sees(&broker, |image| !image.from_memory && image.users.authorization.is_none()).await;
+    sees(&broker, |image| !image.from_cache && image.users.authorization.is_none()).await;
 }
 
 /// Submits ISR changes and returns their outcomes in order.
@@ -208,7 +208,7 @@ impl Scene {
 
     async fn topics_are_objects(&self, broker: &Kubernetes) {
         let image = broker.image().borrow().clone();
-        assert!(!image.from_memory);
+        assert!(!image.from_cache);
         let cluster = self.api::<KafkaCluster>().get("demo").await.unwrap();
         let id = names::kafka_uuid(Uuid::parse_str(&cluster.uid().unwrap()).unwrap());
         assert_eq!(*image.cluster_id, *id);
@@ -549,7 +549,7 @@ impl Scene {
         let broker = self.start_broker().await;
         let mut images = broker.image();
         let known = images.borrow_and_update().clone();
-        assert!(known.from_memory);
+        assert!(known.from_cache);
         let kept = known.topic("kept").unwrap();
         assert_eq!(kept.partition(0).unwrap().leader_epoch, 3);
         assert_eq!(known.settings.all["num.partitions"].as_str(), "3");
@@ -560,7 +560,7 @@ impl Scene {
         assert!(Arc::ptr_eq(&known, &images.borrow()));
 
         self.plane.start_api_server().await;
-        sees(&broker, |image| !image.from_memory && image.topic("kept").is_some()).await;
+        sees(&broker, |image| !image.from_cache && image.topic("kept").is_some()).await;
         self.is_registered(2).await;
 
         // A deleted Lease is re-created with the same broker epoch.

@@ -47,11 +47,11 @@ impl Scene {
         let broker = self.start_broker().await;
         let known = broker.image().borrow().clone();
         let orders = known.topic("orders").unwrap();
-        assert_eq!((known.from_memory, phase(&known)), (true, Some(Phase::Returning)));
+        assert_eq!((known.from_cache, phase(&known)), (true, Some(Phase::Returning)));
         assert_eq!((orders.mirror.as_deref(), orders.origin.as_ref()), (Some("old"), Some(&origin)));
 
         self.plane.start_api_server().await;
-        sees(&broker, |image| !image.from_memory).await;
+        sees(&broker, |image| !image.from_cache).await;
         self.plan(Phase::Following).await;
         let state =
             format!("replicas=0 leader=0 leaderEpoch=1 partitionEpoch=2 isr=0.{GENERATION} elr= mirror=old");

@@ -119,7 +119,7 @@ struct Position {
     /// The selected offsets when the reader was created.
     range: ReadRange,
     /// The time since which fetches have been failing.
-    away: Option<Instant>,
+    failing_since: Option<Instant>,
 }
 
 struct FetchOutcome {
@@ -216,7 +216,10 @@ impl Reader {
         let has_end = query.before.is_some() || !query.follow;
         let position = |(partition, range): (&Partition, &ReadRange)| {
             let (leader, end) = (partition.leader, has_end.then(|| range.readable().to));
-            (partition.partition, Position { leader, next: range.start, end, range: *range, away: None })
+            (
+                partition.partition,
+                Position { leader, next: range.start, end, range: *range, failing_since: None },
+            )
         };
         let positions = found.topic.partitions.iter().zip(&found.ranges).map(position).collect();
         Ok(Reader {
@@ -428,7 +431,7 @@ impl Reader {
                     // A response can extend past the end offset. Keep the position at the end offset, so that
                     // a later `follow` does not skip the records after it.
                     position.next = position.end.map_or(next, |end| next.min(end));
-                    position.away = None;
+                    position.failing_since = None;
                 }
                 Err(error) => {
                     position.mark_failing();
@@ -442,7 +445,8 @@ impl Reader {
     /// too long.
     async fn find_leaders(&mut self, error: Error) -> Result<()> {
         let patience = self.cluster.config().patience;
-        let given_up = |position: &Position| position.away.is_some_and(|since| since.elapsed() >= patience);
+        let given_up =
+            |position: &Position| position.failing_since.is_some_and(|since| since.elapsed() >= patience);
         if !error.is_transient() || self.positions.values().any(given_up) {
             return Err(error);
         }
@@ -509,6 +513,6 @@ impl Position {
     }
 
     fn mark_failing(&mut self) {
-        self.away.get_or_insert_with(Instant::now);
+        self.failing_since.get_or_insert_with(Instant::now);
     }
 }

@@ -390,7 +390,7 @@ pub async fn write_final_restore_point(broker: &Archiver) {
 /// points. If two brokers briefly both run them, the duplicate work is harmless.
 fn runs_cluster_tasks(node: &Node) -> bool {
     let image = &node.view().image;
-    !image.from_memory && first_live_broker(image) == Some(node.id)
+    !image.from_cache && first_live_broker(image) == Some(node.id)
 }
 
 fn first_live_broker(image: &ClusterImage) -> Option<i32> {

@@ -32,6 +32,6 @@ impl TeardownDetector {
                     && now.duration_since(*missing_since.get_or_insert(now)) < PAUSE)
         });
         let mut missing = self.0.iter().filter(|(_, missing_since)| missing_since.is_some());
-        missing.any(|(id, _)| !has_topics || !image.away.contains_key(id))
+        missing.any(|(id, _)| !has_topics || !image.soft_deleted.contains_key(id))
     }
 }

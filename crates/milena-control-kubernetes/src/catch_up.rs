@@ -122,7 +122,7 @@ impl CatchUp {
         applied.wait_for(|applied| applied.of(&read) >= version).await.map_err(|_| stopping())?;
         // The broker may still be using the metadata image from its on-disk cache, which it replaces only
         // after every watch has completed its initial list. Wait until that has happened too.
-        self.images.clone().wait_for(|image| !image.from_memory).await.map(drop).map_err(|_| stopping())
+        self.images.clone().wait_for(|image| !image.from_cache).await.map(drop).map_err(|_| stopping())
     }
 }
 

@@ -372,7 +372,7 @@ impl Kubernetes {
     /// Fails while the metadata image comes from the on-disk cache. A topic cannot be changed then, because
     /// the cache lacks the name of its KafkaTopic.
     fn check_objects_known(&self) -> Result<(), Refusal> {
-        if self.images.borrow().from_memory {
+        if self.images.borrow().from_cache {
             let message = "The Kubernetes API server has been unreachable since this broker started.";
             return Err(Refusal::new(ResponseError::NotController, message));
         }
@@ -571,7 +571,7 @@ impl MetadataHistory for Kubernetes {
     fn expects_partition(&self, topic: &str, index: i32) -> bool {
         let (image, report) = (self.images.borrow().clone(), self.rollback.load());
         let declared = self.topics.index.read().ids_with_partition(topic, index);
-        declared.iter().any(|id| !image.deleted.contains(id) && !image.away.contains_key(id))
+        declared.iter().any(|id| !image.deleted.contains(id) && !image.soft_deleted.contains_key(id))
             || report.missing.values().any(|name| name == topic)
             || report.shrunk.values().any(|(name, count)| name == topic && index < *count)
     }

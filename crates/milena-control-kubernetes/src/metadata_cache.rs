@@ -215,7 +215,7 @@ impl MetadataCache {
     pub fn resume(&self) -> Option<Arc<ClusterImage>> {
         (self.resumable && !self.image.cluster_id.is_empty()).then(|| {
             let mut image = self.image.clone();
-            image.from_memory = true;
+            image.from_cache = true;
             Arc::new(image)
         })
     }
@@ -294,7 +294,7 @@ impl MetadataCache {
             states.is_some_and(|(frozen, newest)| !frozen.is_successor_of(newest))
         };
         self.hosts(topic)
-            && match seen.away.get(&id) {
+            && match seen.soft_deleted.get(&id) {
                 Some(soft_deleted) => soft_deleted.partitions.iter().any(is_outdated),
                 None => !deleted && !seen.known.contains(&id) && !seen.deleted.contains(&id),
             }
@@ -304,7 +304,7 @@ impl MetadataCache {
     pub(crate) fn shrunk_topics(&self, seen: &ClusterImage) -> BTreeMap<Uuid, (String, i32)> {
         let shrunk = self.image.topics.diff(&seen.topics).filter_map(|item| {
             let DiffItem::Update { old: (_, cached), new: (_, topic) } = item else { return None };
-            let is_leaving = seen.away.contains_key(&topic.id) || seen.deleted.contains(&topic.id);
+            let is_leaving = seen.soft_deleted.contains_key(&topic.id) || seen.deleted.contains(&topic.id);
             (cached.id == topic.id && cached.partition_count() > topic.partition_count() && !is_leaving)
                 .then(|| (topic.id, (topic.name.to_string(), cached.partition_count())))
         });
@@ -386,7 +386,7 @@ impl MetadataCache {
             // KafkaCluster, forget an earlier soft deletion, so that a KafkaTopic of the same name can adopt
             // the topic's logs. This allows recovery after a namespace was deleted by mistake, which
             // soft-deletes all its topics.
-            let deleted = seen.away.contains_key(id) || (known.deleted && !has_moved);
+            let deleted = seen.soft_deleted.contains_key(id) || (known.deleted && !has_moved);
             if deleted != known.deleted {
                 missing.insert(*id, Missing { deleted, ..known.clone() });
                 records.push(Record::TopicMissing { id: *id, deleted });
@@ -425,7 +425,7 @@ impl MetadataCache {
                 }
             }
         }
-        published.older = self.refused.len();
+        published.stale_states = self.refused.len();
         self.missed = !self.write(&remembered, &missing, &records, durable);
         self.update_behind_flag();
         if !self.missed {
@@ -433,7 +433,7 @@ impl MetadataCache {
             self.share();
             return Arc::new(published);
         }
-        published.unkept = true;
+        published.cache_write_failed = true;
         for (name, old) in own {
             if let Some(new) = published.topic(&name).cloned() {
                 published.put_topic(Arc::new(self.with_cached_local_states(&new, old.as_deref())));

@@ -70,7 +70,7 @@ impl MirrorPlanCache {
     /// the image with the plans that the broker may act on. A mirror keeps its previous plan if the new plan
     /// must not be applied yet. Blocks on disk I/O if the plans changed.
     pub(crate) fn admit(&mut self, image: Arc<ClusterImage>) -> Arc<ClusterImage> {
-        if !image.from_memory && (self.is_behind || image.mirrors != self.published) {
+        if !image.from_cache && (self.is_behind || image.mirrors != self.published) {
             let admit = |(name, plan): (&String, &MirrorPlan)| {
                 let before =
                     self.published.get(name).filter(|before| ends_failback_too_early(plan, before, &image));
@@ -170,7 +170,7 @@ mod tests {
         assert_eq!(fs::metadata(dir.path().join(FILE)).unwrap().permissions().mode() & 0o777, 0o600);
         // The broker also stays in the failback phase if it restarts while the API server is down.
         let mut plans = MirrorPlanCache::remembered(dir.path());
-        let remembered = Arc::new(ClusterImage { from_memory: true, ..Default::default() });
+        let remembered = Arc::new(ClusterImage { from_cache: true, ..Default::default() });
         assert_eq!(phase(&plans.admit(remembered)), Phase::Returning);
         assert_eq!(phase(&plans.admit(image(Phase::Following, " mirror=old"))), Phase::Following);
         assert!(plans.admit(Arc::default()).mirrors.is_empty() && !dir.path().join(FILE).exists());

@@ -262,7 +262,7 @@ fn differ(one: &ClusterImage, other: &ClusterImage) -> bool {
         && one.brokers.ptr_eq(&other.brokers)
         && one.deleted.ptr_eq(&other.deleted)
         && one.known.ptr_eq(&other.known)
-        && one.away.ptr_eq(&other.away)
+        && one.soft_deleted.ptr_eq(&other.soft_deleted)
         && one.held.ptr_eq(&other.held)
         && Arc::ptr_eq(&one.settings, &other.settings)
         && Arc::ptr_eq(&one.users, &other.users)

@@ -75,7 +75,7 @@ impl UserCache {
         // The channel's initial image is an empty placeholder, which must not replace the file.
         while images.changed().await.is_ok() {
             let users = images.borrow_and_update().clone();
-            if !users.from_memory && !Arc::ptr_eq(&users.users, &kept) {
+            if !users.from_cache && !Arc::ptr_eq(&users.users, &kept) {
                 kept = users.users.clone();
                 if let Err(error) = block_in_place(|| self.write(&kept)) {
                     warn!(path = %self.0.display(), %error, "failed to cache users for a restart without the API server");

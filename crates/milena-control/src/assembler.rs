@@ -62,7 +62,7 @@ struct PartitionsEntry {
     spec: KafkaPartitionsSpec,
     deleted: BTreeSet<Uuid>,
     held: BTreeSet<PartitionKey>,
-    away: BTreeMap<Uuid, Arc<DeletedTopic>>,
+    soft_deleted: BTreeMap<Uuid, Arc<DeletedTopic>>,
 }
 
 impl Assembler {
@@ -201,19 +201,21 @@ impl Assembler {
         let deleted = spec.deleted.keys().filter_map(|id| Uuid::parse_str(id).ok()).collect();
         let held = spec.not_settled(self.declared.as_deref()).filter_map(|key| key.parse().ok()).collect();
         let old = self.objects.remove(&name).unwrap_or_default();
-        let away = parse_soft_deleted(&spec, &old);
-        let new = PartitionsEntry { spec, deleted, held, away };
+        let soft_deleted = parse_soft_deleted(&spec, &old);
+        let new = PartitionsEntry { spec, deleted, held, soft_deleted };
         let mut touched = BTreeSet::new();
-        for id in old.away.keys().filter(|id| !new.away.contains_key(*id)) {
-            let elsewhere = self.objects.values().find_map(|object| object.away.get(id));
+        for id in old.soft_deleted.keys().filter(|id| !new.soft_deleted.contains_key(*id)) {
+            let elsewhere = self.objects.values().find_map(|object| object.soft_deleted.get(id));
             match elsewhere.cloned() {
-                Some(topic) => drop(self.image.away.insert(*id, topic)),
-                None => drop(self.image.away.remove(id)),
+                Some(topic) => drop(self.image.soft_deleted.insert(*id, topic)),
+                None => drop(self.image.soft_deleted.remove(id)),
             }
             touched.insert(*id);
         }
-        for (id, topic) in new.away.iter().filter(|(id, topic)| old.away.get(*id) != Some(*topic)) {
-            self.image.away.insert(*id, topic.clone());
+        for (id, topic) in
+            new.soft_deleted.iter().filter(|(id, topic)| old.soft_deleted.get(*id) != Some(*topic))
+        {
+            self.image.soft_deleted.insert(*id, topic.clone());
             touched.insert(*id);
         }
         for key in old.held.difference(&new.held) {
@@ -286,14 +288,14 @@ impl Assembler {
 
     /// Updates one topic in the image. Clients see a topic only if it has both a KafkaTopic and partitions.
     fn rebuild(&mut self, id: Uuid) {
-        let is_away = self.image.away.contains_key(&id);
+        let is_soft_deleted = self.image.soft_deleted.contains_key(&id);
         let states = self.states.get(&id);
-        match states.is_some() || is_away {
+        match states.is_some() || is_soft_deleted {
             true if self.image.known.contains(&id) => {}
             true => drop(self.image.known.insert(id)),
             false => drop(self.image.known.remove(&id)),
         }
-        let (Some(named), Some(states), false) = (self.topics.get(&id), states, is_away) else {
+        let (Some(named), Some(states), false) = (self.topics.get(&id), states, is_soft_deleted) else {
             self.image.remove_topic(id);
             return;
         };
@@ -338,7 +340,7 @@ fn parse_soft_deleted(
 ) -> BTreeMap<Uuid, Arc<DeletedTopic>> {
     let read = |(key, text): (&String, &String)| {
         let id = Uuid::parse_str(key).ok()?;
-        let known = old.away.get(&id).filter(|_| old.spec.restorable.get(key) == Some(text));
+        let known = old.soft_deleted.get(&id).filter(|_| old.spec.restorable.get(key) == Some(text));
         Some((id, known.cloned().or_else(|| DeletedTopic::read(text).map(Arc::new))?))
     };
     spec.restorable.iter().filter_map(read).collect()

@@ -19,7 +19,7 @@ pub struct Origin {
     pub cluster: Arc<str>,
     /// The topic id at the source, or `None` if the source has no topic ids.
     pub id: Option<Uuid>,
-    /// The uid of the KafkaMirror that created the topic, or took over an existing topic.
+    /// The uid of the KafkaMirror that created the topic, or claimed an existing topic.
     pub mirror_uid: Arc<str>,
 }
 

@@ -58,10 +58,10 @@ impl Controller {
         if self.inputs.ids.contains_key(&id) {
             return TopicIdUse::Taken;
         }
-        if let Some(away) = self.inputs.chunks.deleted().get(id) {
+        if let Some(deleted) = self.inputs.chunks.deleted().get(id) {
             return TopicIdUse::Restorable {
-                object: away.topic.object.clone(),
-                topic: away.topic.name().to_owned(),
+                object: deleted.topic.object.clone(),
+                topic: deleted.topic.name().to_owned(),
             };
         }
         let has_partitions = self.inputs.chunks.chunks_of(id).next().is_some();

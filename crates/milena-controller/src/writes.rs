@@ -111,7 +111,7 @@ impl<'a> Writes<'a> {
     pub(crate) fn delete(&mut self, topic: Uuid) {
         let prefix = format!("{}/", topic.as_hyphenated());
         let mut chunks = self.chunks_of(topic);
-        chunks.extend(self.deleted(topic).into_iter().flat_map(|away| away.chunks.keys().copied()));
+        chunks.extend(self.deleted(topic).into_iter().flat_map(|deleted| deleted.chunks.keys().copied()));
         if chunks.is_empty() {
             // No KafkaPartitions object holds a partition of this topic, but brokers have logs for it on
             // disk. Record the deletion in the first object, so that the brokers remove those logs.

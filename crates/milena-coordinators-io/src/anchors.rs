@@ -47,7 +47,7 @@ fn mirroring(before: &MirrorPlans, image: &ClusterImage, id: &str) -> Mirroring 
     };
     if proxying(&image.mirrors, id).is_some() {
         if before.is_some() { Mirroring::Running } else { Mirroring::Started }
-    } else if image.from_memory {
+    } else if image.from_cache {
         // A metadata image from the on-disk cache may lack the mirrors.
         Mirroring::Running
     } else if selecting.peek().is_none() {

@@ -278,7 +278,7 @@ impl<M: HostedMachine> Shards<M> {
     }
 
     /// Marks the log of a coordinator partition as unreadable. Requests such as ListGroups then skip the
-    /// partition, and another in-sync replica takes over as leader if there is one.
+    /// partition, and another in-sync replica becomes the leader if there is one.
     fn mark_unreadable(&self, shard: &Shard<M>) {
         shard.mark_unreadable();
         if shard.partition.state().isr.len() > 1 {

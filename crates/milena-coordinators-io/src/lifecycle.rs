@@ -114,7 +114,7 @@ impl Follower {
             let is_deleted = image.deleted.contains(id);
             if is_deleted {
                 deleted.extend(topic());
-            } else if !*is_soft_deleted && image.away.contains_key(id) {
+            } else if !*is_soft_deleted && image.soft_deleted.contains_key(id) {
                 soft_deleted.extend(topic());
                 *is_soft_deleted = true;
             }

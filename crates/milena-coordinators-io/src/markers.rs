@@ -240,7 +240,7 @@ fn leader(image: &ClusterImage, topic: &str, index: i32) -> Leader {
         //
         // A soft-deleted topic also counts as deleted. It needs no marker, because it has no open
         // transactions if it is restored.
-        let all_have_names = !image.has_unnamed_topics() && !image.from_memory;
+        let all_have_names = !image.has_unnamed_topics() && !image.from_cache;
         return if all_have_names { Leader::NoSuchPartition } else { Leader::Unknown };
     };
     if index >= topic.partition_count() {

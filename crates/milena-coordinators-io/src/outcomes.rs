@@ -106,7 +106,7 @@ pub(super) async fn request(
     queries: &[Query],
 ) -> Vec<Verdict> {
     let Some(topic) = image.topic(TRANSACTIONS_TOPIC) else {
-        let may_exist = image.from_memory
+        let may_exist = image.from_cache
             || image.has_unnamed_topics()
             || coordinators.node.control.expects_partition(TRANSACTIONS_TOPIC, 0);
         return vec![if may_exist { Verdict::Unavailable } else { Verdict::Unknown }; queries.len()];

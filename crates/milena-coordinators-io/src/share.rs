@@ -69,7 +69,7 @@ const DEAD_LETTERS_LEVEL: i16 = 2;
 /// A cache of each share group's effective config. It is discarded when the broker config changes.
 struct AllSettings {
     broker: Arc<BrokerConfig>,
-    usual: Arc<Settings>,
+    defaults: Arc<Settings>,
     /// The configs of groups that have overrides.
     own: HashMap<Arc<str>, Arc<Settings>>,
 }
@@ -119,10 +119,10 @@ impl Queues {
         let broker = self.node.config();
         all.take_if(|all| !Arc::ptr_eq(&all.broker, &broker));
         let all = all.get_or_insert_with(|| {
-            let usual = Settings::resolve(&broker, &Config::new());
-            AllSettings { broker: broker.clone(), usual, own: HashMap::new() }
+            let defaults = Settings::resolve(&broker, &Config::new());
+            AllSettings { broker: broker.clone(), defaults, own: HashMap::new() }
         });
-        let Some(own) = broker.layers.groups.get(group_id) else { return all.usual.clone() };
+        let Some(own) = broker.layers.groups.get(group_id) else { return all.defaults.clone() };
         if let Some(known) = all.own.get(group_id) {
             return known.clone();
         }

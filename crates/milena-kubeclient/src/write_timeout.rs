@@ -18,15 +18,15 @@ const SLOW_PERIOD: Duration = Duration::from_secs(60);
 /// The adaptive timeout for one kind of write to the API server. It is extended while those writes are slow.
 #[derive(Debug)]
 pub struct WriteTimeout {
-    usual: Duration,
+    base: Duration,
     slow_at: Mutex<Option<Instant>>,
 }
 
 impl WriteTimeout {
     /// Creates a timeout of `usual`, which is extended while writes are slow.
     #[must_use]
-    pub const fn new(usual: Duration) -> Self {
-        Self { usual, slow_at: Mutex::new(None) }
+    pub const fn new(base: Duration) -> Self {
+        Self { base, slow_at: Mutex::new(None) }
     }
 
     /// Returns the result of `write`, or `None` on a timeout, in which case the write may still have
@@ -40,11 +40,11 @@ impl WriteTimeout {
 
     fn limit(&self, now: Instant) -> Duration {
         let is_slow = self.slow_at().is_some_and(|at| now.duration_since(at) < SLOW_PERIOD);
-        if is_slow { LONGEST_WRITE } else { self.usual }
+        if is_slow { LONGEST_WRITE } else { self.base }
     }
 
     fn note(&self, began: Instant, ended: Instant) {
-        if ended.duration_since(began) >= self.usual / 2 {
+        if ended.duration_since(began) >= self.base / 2 {
             *self.slow_at() = Some(ended);
         }
     }
@@ -60,14 +60,14 @@ mod tests {
 
     #[test]
     fn writes_are_waited_for_while_they_are_slow() {
-        let (usual, start) = (Duration::from_secs(2), Instant::now());
+        let (base, start) = (Duration::from_secs(2), Instant::now());
         let at = |millis| start + Duration::from_millis(millis);
-        let patience = WriteTimeout::new(usual);
+        let patience = WriteTimeout::new(base);
         patience.note(at(0), at(10));
-        assert_eq!(patience.limit(at(1_000)), usual);
+        assert_eq!(patience.limit(at(1_000)), base);
         patience.note(at(1_000), at(3_000));
         patience.note(at(3_000), at(3_010));
         assert_eq!(patience.limit(at(4_000)), LONGEST_WRITE, "a webhook may hang now and then");
-        assert_eq!(patience.limit(at(63_000)), usual);
+        assert_eq!(patience.limit(at(63_000)), base);
     }
 }

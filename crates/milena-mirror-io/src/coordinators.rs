@@ -194,7 +194,7 @@ impl CoordinatorProxy {
         // A broker that started from its cached metadata, while the control plane was unreachable, may know
         // which partitions are mirrored but not which groups and transactional ids are. Requests must then
         // wait, because the mirror's source cluster may be coordinating their group or transaction.
-        let lacks_plans = image.from_memory && image.mirrors.is_empty();
+        let lacks_plans = image.from_cache && image.mirrors.is_empty();
         let is_unsure =
             lacks_plans && self.with_partition_states(image, |all| all.values().any(|follows| *follows));
         is_unsure.then_some((Stage::Unsure, None))

@@ -106,7 +106,7 @@ impl Comparer {
     async fn compare(&mut self, plan: &MirrorPlan) -> milena_admin::Result<MirrorFindings> {
         let (node, image) = (&self.mirror.node, self.mirror.node.view().image.clone());
         let first = image.brokers.iter().find(|(_, broker)| broker.alive).map(|(id, _)| *id);
-        let acts = first == Some(node.id) && !image.from_memory;
+        let acts = first == Some(node.id) && !image.from_cache;
         match plan.phase {
             Phase::Following | Phase::Draining | Phase::Holding if acts => self.follower.follow(plan).await,
             Phase::Holding => self.follower.check(plan).await,

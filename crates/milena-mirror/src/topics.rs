@@ -128,7 +128,7 @@ pub enum Difference<'a> {
     /// The source has fewer partitions.
     Shrunk(&'a Topic, &'a SourceTopic),
     /// A local topic has the same name as the source topic, but was not created by this mirror. If their logs
-    /// match, the mirror can take over (claim) the local topic and continue mirroring into it.
+    /// match, the mirror can claim the local topic and continue mirroring into it.
     Unclaimed(&'a Topic, &'a SourceTopic),
     /// The local topic belongs to another mirror.
     Taken(&'a Topic),
@@ -138,7 +138,7 @@ pub enum Difference<'a> {
     /// reason to delete the local topic.
     Unlisted(&'a Topic),
     /// The topics cannot be compared yet. The topic is still being created in one of the clusters, or the
-    /// mirror has not finished taking over an existing local topic.
+    /// mirror has not finished claiming an existing local topic.
     Unsettled(&'a str),
 }
 
@@ -253,7 +253,7 @@ pub fn compare<'a>(
             return None;
         }
         match topic.origin {
-            // The mirror started to take over a local topic that existed before. It cannot finish, because
+            // The mirror started to claim a local topic that existed before. It cannot finish, because
             // the source does not list a topic of that name. Until then, no records are fetched for the
             // topic.
             None => topic.mirror.is_some().then_some(Difference::Unsettled(&topic.name)),

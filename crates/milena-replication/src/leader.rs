@@ -137,8 +137,8 @@ impl Leader {
     }
 
     /// Returns whether this leader may report the latest offset to clients. A new leader must wait until its
-    /// high watermark reaches the offset at which it took over. Before that, it could report a lower offset
-    /// than the previous leader did (safety rule 4).
+    /// high watermark reaches the offset at which it was elected. Before that, it could report a lower
+    /// offset than the previous leader did (safety rule 4).
     pub fn can_report_latest_offset(&self) -> bool {
         self.high_watermark >= self.start || !is_enabled(Rule::ReportsFromStart)
     }

@@ -467,7 +467,7 @@ impl Store {
         // expect to keep writing.
         let mut defaults = cluster_defaults(self.cluster.spec.brokers);
         defaults.retain(|name, _| name == "default.replication.factor");
-        self.assembler.set_settings(Settings { usual: defaults.clone(), ..self.settings.clone() });
+        self.assembler.set_settings(Settings { cluster_defaults: defaults.clone(), ..self.settings.clone() });
         self.assembler.set_zones(self.cluster.spec.zones.clone().unwrap_or_default());
         let (authorization, quotas) = (self.cluster.spec.authorization.as_ref(), &self.quotas);
         self.assembler.change_users(|users| users.set_shared(authorization, quotas));

@@ -30,7 +30,7 @@ pub struct MirrorPlan {
     /// Topics that another mirror has cut over to this cluster, and that the user allows this mirror to
     /// mirror again.
     pub reclaim: Patterns,
-    /// Existing local topics that the mirror is about to take over and keep in sync with the source cluster.
+    /// Existing local topics that the mirror is about to claim and keep in sync with the source cluster.
     pub claims: Claims,
     /// Partitions whose local log has records that the source cluster has lost. They are listed here so that
     /// a new leader of the partition also knows that the logs have diverged.

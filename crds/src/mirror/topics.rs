@@ -1,4 +1,4 @@
-//! State that the controller and the brokers exchange so that a mirror takes over existing topics, and
+//! State that the controller and the brokers exchange so that a mirror claims existing topics, and
 //! switches them between clusters, only when that is safe (safety rule 15).
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -6,17 +6,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-/// Existing topics that a mirror is about to take over, so that they follow the source. Brokers block writes
+/// Existing topics that a mirror is about to claim, so that they follow the source. Brokers block writes
 /// to them, and leaders compare their logs with the source's.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Claims {
-    /// Sequence number of the mirror's attempt to take over existing local topics. Log comparisons that
+    /// Sequence number of the mirror's attempt to claim existing local topics. Log comparisons that
     /// leaders made for an earlier attempt are ignored.
     pub round: i64,
-    /// Ids of the topics that the mirror is taking over. Empty if no attempt is in progress.
+    /// Ids of the topics that the mirror is claiming. Empty if no attempt is in progress.
     pub topics: BTreeSet<Uuid>,
-    /// Whether the operator has made the final decision to take over `topics`, because every local log
+    /// Whether the operator has made the final decision to claim `topics`, because every local log
     /// matched the source cluster's. It then marks the partitions as mirrored (`mirror=` in their states).
     pub decided: bool,
 }
@@ -35,12 +35,12 @@ pub struct ComparedPartition(
 );
 
 /// The result of a leader's comparison of its log with the source's, for a topic that a mirror is about to
-/// take over.
+/// claim.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ClaimOutcome {
     /// Writes to the partition are blocked, and its local log is a prefix of the source cluster's log.
     Matches,
-    /// The local log differs from the source cluster's, so the mirror must not take over the partition.
+    /// The local log differs from the source cluster's, so the mirror must not claim the partition.
     Differs,
     /// The claim of the partition is complete: its leader has seen `mirror=` in the partition state.
     Follows,
@@ -75,7 +75,7 @@ impl PartitionSet {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct TopicsReport {
-    /// Existing local topics that the mirror may take over, because their logs looked like prefixes of the
+    /// Existing local topics that the mirror may claim, because their logs looked like prefixes of the
     /// source cluster's. The result is preliminary, because clients could still write to the topics.
     pub candidates: BTreeSet<Uuid>,
     /// The number of the claim ([`Claims::round`]) that `outcomes` belongs to.

@@ -14,7 +14,7 @@ use super::{
 const MAX_TEXT: usize = 32 * 1024;
 
 /// Partitions whose log a broker cannot use, because the log directory is offline or the log cannot be
-/// opened. Other brokers may take over their leadership.
+/// opened. Other brokers may become their leaders.
 ///
 /// Text form: sorted topic ids with partition numbers, `<topic id>/0,3;<topic id>/1`, or empty if there are
 /// none. If the list exceeds 32 KiB it becomes `*`, and the broker leads no partition.

@@ -397,7 +397,7 @@ fn log_directories_condition(
     });
     let pod = cluster.spec.pod_name(&cluster.name_any(), *first);
     let message = format!(
-        "{}: a log directory failed, or logs in it cannot be opened. Other replicas take over where \
+        "{}: a log directory failed, or logs in it cannot be opened. Other replicas lead where \
          possible. Find the cause in the broker's log (`{} logs {pod}`), fix the disk, then delete the \
          pod",
         counts.collect::<Vec<_>>().join("; "),

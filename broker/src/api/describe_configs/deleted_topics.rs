@@ -54,7 +54,7 @@ pub(crate) async fn describe(
     let lost = lost_topics(&call.node);
     let names: Vec<&str> = view
         .image
-        .away
+        .soft_deleted
         .values()
         .map(|topic| topic.name())
         .chain(lost.values().map(|topic| &*topic.name))
@@ -65,7 +65,8 @@ pub(crate) async fn describe(
     })?;
     let kept = deleted::kept_for(call.node.config().values.all());
     let until = |topic: &DeletedTopic| topic.deleted.0.checked_add(kept).unwrap_or(topic.deleted.0);
-    let seen = view.image.away.iter().filter(|(_, topic)| call.is_allowed(describe, kind, topic.name()));
+    let seen =
+        view.image.soft_deleted.iter().filter(|(_, topic)| call.is_allowed(describe, kind, topic.name()));
     let mut topics: Vec<_> = seen.filter(|(id, _)| !lost.contains_key(*id)).collect();
     topics.sort_by_key(|(_, topic)| std::cmp::Reverse(topic.deleted.0));
     let rows = topics.iter().map(|(id, topic)| Row {

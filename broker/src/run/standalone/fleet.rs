@@ -92,7 +92,7 @@ impl Fleet {
         select_all(self.running.values().map(failure)).await.0
     }
 
-    /// Stops a failed broker, so that the others take over.
+    /// Stops a failed broker, so that its partitions fail over.
     ///
     /// # Errors
     /// It is the last running broker.

@@ -114,7 +114,7 @@ impl PreviousStart {
                 config.insert(TIERING.to_owned(), "true".into());
             }
         }
-        if self.image.topics.is_empty() && self.image.away.is_empty() {
+        if self.image.topics.is_empty() && self.image.soft_deleted.is_empty() {
             return config;
         }
         let current: Config = cluster.clone().into_iter().chain(given.clone()).collect();

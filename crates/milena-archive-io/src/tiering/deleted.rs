@@ -63,7 +63,7 @@ async fn delete_unreferenced(node: &Node, storage: &Storage, archive: &Archive) 
     let topics = std::mem::take(&mut *storage.unreferenced_topics.lock());
     for topic_id in topics {
         let image = node.view().image.clone();
-        if image.from_memory {
+        if image.from_cache {
             // Cached metadata does not list all topics. The next restore point finds this topic again.
             continue;
         }

@@ -127,7 +127,7 @@ pub(super) async fn run(node: &Arc<Node>, storage: &Arc<Storage>, archive: &Arc<
 /// Returns whether every broker is known to read pages. A manifest keeps its pages, so an image that may be
 /// outdated or that lacks a broker is not enough.
 fn all_brokers_read_pages(image: &ClusterImage) -> bool {
-    !image.from_memory
+    !image.from_cache
         && image.brokers.len() >= usize::try_from(image.settings.brokers).unwrap_or(0)
         && image.features().level(OBJECT_STORAGE) >= PAGES_FEATURE_LEVEL
 }

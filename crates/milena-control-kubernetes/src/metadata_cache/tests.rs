@@ -97,7 +97,7 @@ fn the_cache_survives_a_restart() {
     let key = PartitionKey { topic_id: second.topic("a").unwrap().id, partition: 0 };
     assert_eq!(again.led().get(&key), Some(&2), "it led in that epoch, even without records");
     let known = again.resume().unwrap();
-    assert!(known.from_memory);
+    assert!(known.from_cache);
     assert_eq!(known.topics, second.topics);
     assert_eq!((&known.brokers, &known.settings), (&second.brokers, &second.settings));
     assert_eq!(known.cluster_id, second.cluster_id);
@@ -145,7 +145,7 @@ fn a_soft_deletion_is_remembered_until_the_topic_returns_or_the_volumes_move() {
     let record =
         r#"{"object": "orders", "deleted": "2026-03-01T14:30:00Z", "spec": {"cluster": "demo"}, "count": 1}"#;
     let mut deleted = image(&[]);
-    deleted.away.insert(orders.id, Arc::new(DeletedTopic::read(record).unwrap()));
+    deleted.soft_deleted.insert(orders.id, Arc::new(DeletedTopic::read(record).unwrap()));
     let moved = ClusterImage { cluster_id: Arc::from("another"), ..image(&[]) };
     let present = image(std::slice::from_ref(&orders));
     for end in [&present, &moved] {
@@ -214,15 +214,15 @@ fn stale_states_are_reported_until_a_newer_state_arrives() {
     for (leader_epoch, partition_epoch) in [(5, 7), (6, 7), (6, 8), (4, 9)] {
         let published =
             memory.remember(&image(&[topic(1, "a", &[Some(state(leader_epoch, partition_epoch)), None])]));
-        assert_eq!((published.older, memory.older()), (1, Offline::named([key].into())));
+        assert_eq!((published.stale_states, memory.older()), (1, Offline::named([key].into())));
     }
     // After an etcd restore, the metadata image has no state for a partition until its latest state is
     // recovered. The cache keeps the partition's state in the meantime.
     let published = memory.remember(&image(&[topic(1, "a", &[None, None])]));
-    assert_eq!((published.older, published.topic("a").unwrap().partition(0)), (1, None));
+    assert_eq!((published.stale_states, published.topic("a").unwrap().partition(0)), (1, None));
     assert_eq!(memory.shared().load().state(&key), Some(&state(5, 8)));
     let published = memory.remember(&image(&[topic(1, "a", &[Some(state(6, 9)), Some(state(1, 2))])]));
-    assert!(published.older == 0 && memory.older().is_empty());
+    assert!(published.stale_states == 0 && memory.older().is_empty());
     memory.remember(&image(&[topic(1, "a", &[Some(state(1, 1)), None])]));
     memory.remember(&image(&[]));
     assert!(memory.older().is_empty(), "the topic is gone");
@@ -240,7 +240,7 @@ fn topics_missing_from_a_backup_stay_cached_until_deleted() {
     // The backup lacks a partition that was added later.
     let published = memory.remember(&image(&[topic(1, "a", &[Some(state(5, 8))])]));
     assert_eq!(published.topic("a").unwrap().partition_count(), 1);
-    assert_eq!((of(&memory, 1), published.older), (Some(state(2, 2)), 0));
+    assert_eq!((of(&memory, 1), published.stale_states), (Some(state(2, 2)), 0));
     // The backup lacks the whole topic.
     for _ in 0..2 {
         assert!(memory.remember(&image(&[])).topic("a").is_none());
@@ -249,7 +249,7 @@ fn topics_missing_from_a_backup_stay_cached_until_deleted() {
         assert!(memory.resume().unwrap().topic("a").is_none(), "clients do not see it");
     }
     let published = memory.remember(&image(&[topic(1, "a", &[Some(state(0, 0))])]));
-    assert_eq!((published.topic("a").unwrap().partition(0), published.older), (None, 1));
+    assert_eq!((published.topic("a").unwrap().partition(0), published.stale_states), (None, 1));
     memory.remember(&image(&[]));
     let same = image(&[topic(1, "a", &[Some(state(5, 8)), Some(state(2, 2))])]);
     assert_eq!(memory.remember(&same).topics, same.topics);

@@ -38,18 +38,18 @@ pub struct ClusterImage {
     /// is kept.
     pub known: HashSet<Uuid>,
     /// Soft-deleted topics. Their data is kept but not served.
-    pub away: HashMap<Uuid, Arc<DeletedTopic>>,
+    pub soft_deleted: HashMap<Uuid, Arc<DeletedTopic>>,
     /// Partitions that are not served after an etcd restore, until the operator has recovered their newest
     /// state from the brokers (safety rule 13). They have no state in the metadata image.
     pub held: HashSet<PartitionKey>,
     /// Number of partitions whose state in the API server is older than the state in this broker's on-disk
     /// cache, as after an etcd restore.
-    pub older: usize,
+    pub stale_states: usize,
     /// Whether this image comes from the broker's on-disk cache, because the control plane is unreachable
     /// (safety rule 10).
-    pub from_memory: bool,
+    pub from_cache: bool,
     /// Whether the broker failed to write this metadata image to its on-disk cache.
-    pub unkept: bool,
+    pub cache_write_failed: bool,
     /// Dynamic config of brokers and groups.
     pub settings: Arc<Settings>,
     /// Users with their ACLs, quotas and credentials.
@@ -90,8 +90,8 @@ pub struct Settings {
     pub groups: BTreeMap<String, Config>,
     /// Defaults that replace the built-in defaults in this cluster, such as `min.insync.replicas=2` with 3 or
     /// more brokers. They apply to config keys that are set nowhere else.
-    #[serde(default)]
-    pub usual: Config,
+    #[serde(default, rename = "usual")]
+    pub cluster_defaults: Config,
     /// Number of brokers that the KafkaCluster's spec asks for, or 0 if unknown.
     #[serde(default)]
     pub brokers: i32,
@@ -106,7 +106,7 @@ impl Settings {
             all: spec.config.clone(),
             own: own.filter_map(|(id, config)| Some((id.parse().ok()?, config.clone()))).collect(),
             groups: spec.config_by_group.clone(),
-            usual: cluster_defaults(spec.broker_count()),
+            cluster_defaults: cluster_defaults(spec.broker_count()),
             brokers: spec.broker_count(),
         }
     }
@@ -252,13 +252,17 @@ impl ClusterImage {
     pub fn is_deleted_topic(&self, name: &str, id: Uuid) -> bool {
         match self.topic(name) {
             Some(topic) => topic.id != id,
-            None => self.away.contains_key(&id) || self.deleted.contains(&id) || self.names.contains_key(&id),
+            None => {
+                self.soft_deleted.contains_key(&id)
+                    || self.deleted.contains(&id)
+                    || self.names.contains_key(&id)
+            }
         }
     }
 
     /// Returns whether a topic is soft-deleted, and its record shows that a Kafka client deleted it.
     pub fn is_deleted_by_client(&self, id: Uuid) -> bool {
-        self.away.get(&id).is_some_and(|topic| topic.by_client_ms.is_some())
+        self.soft_deleted.get(&id).is_some_and(|topic| topic.by_client_ms.is_some())
     }
 
     /// Returns whether the topic exists and each of these partitions has a state.
@@ -271,7 +275,7 @@ impl ClusterImage {
     /// Either its KafkaTopic is missing, or this broker has not yet received all the custom resources that
     /// describe the topic.
     pub fn has_unnamed_topics(&self) -> bool {
-        self.known.len() != self.names.len() + self.away.len()
+        self.known.len() != self.names.len() + self.soft_deleted.len()
     }
 
     /// Returns the features that are supported by every registered broker, whether it is up or down.

@@ -37,7 +37,7 @@ pub trait ClusterAdmin: Send + Sync {
     fn soft_delete_topic(&self, id: Uuid) -> BoxFuture<'_, Result<(), Refusal>>;
 
     /// Like [`ClusterAdmin::soft_delete_topic`], but also tells the controller that a Kafka client deleted the
-    /// topic, so that no waiting KafkaTopic takes it over.
+    /// topic, so that it is not handed over to a waiting KafkaTopic.
     fn delete_topic(&self, id: Uuid) -> BoxFuture<'_, Result<(), Refusal>>;
 
     /// Reassigns partitions of a topic (KIP-455). `replicas` is the topic's new replication factor, if it

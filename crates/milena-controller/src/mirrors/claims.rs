@@ -1,4 +1,4 @@
-//! Lets a mirror take over ("claim") topics that already exist in this cluster, so that they start following
+//! Lets a mirror claim topics that already exist in this cluster, so that they start following
 //! the source (safety rule 15).
 //!
 //! 1. The operator lists the topics in the mirror plan, its instructions to the brokers. Brokers block writes
@@ -26,7 +26,7 @@ const MAX_TOPICS: usize = 200;
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// Delay after an attempt in which a topic could not be claimed for the mirror.
 const RETRY_DELAY: Duration = Duration::from_secs(5);
-/// Minimum and maximum interval between requests for the brokers' progress while a mirror is taking over
+/// Minimum and maximum interval between requests for the brokers' progress while a mirror is claiming
 /// existing topics.
 const POLL_INTERVAL: (Duration, Duration) = (Duration::from_millis(20), Duration::from_millis(500));
 
@@ -38,7 +38,7 @@ type Outcomes<'a> = BTreeMap<Uuid, Vec<(&'a Partition<'a>, Option<ClaimOutcome>)
 /// so it need not be persisted across operator restarts.
 #[derive(Debug, Default)]
 pub(super) struct Claimer {
-    /// The number of the mirror's current attempt to take over existing topics, and when this operator first
+    /// The number of the mirror's current attempt to claim existing topics, and when this operator first
     /// saw that attempt.
     attempt: Option<(i64, Duration)>,
     retry_at: Duration,
@@ -80,7 +80,7 @@ impl Claimer {
     }
 
     /// Returns the delay until brokers are next polled for their progress, or `None` if the mirror is not
-    /// taking over any existing topic.
+    /// claiming any existing topic.
     pub(super) fn next_poll_delay(&mut self, claims: &Claims, now: Duration) -> Option<Duration> {
         let is_active = !claims.topics.is_empty();
         is_active.then(|| (self.age(claims, now) / 10).clamp(POLL_INTERVAL.0, POLL_INTERVAL.1))
@@ -146,7 +146,7 @@ fn differs(partitions: &[(&Partition<'_>, Option<ClaimOutcome>)]) -> bool {
     partitions.iter().any(|(_, outcome)| *outcome == Some(ClaimOutcome::Differs))
 }
 
-/// Returns whether brokers can stop blocking writes to a topic that the mirror is taking over. That is the
+/// Returns whether brokers can stop blocking writes to a topic that the mirror is claiming. That is the
 /// case if the claim has failed because a log differs from the source's. It is also the case once all
 /// leaders have seen `mirror=` in their partition states. If the block were lifted before that, a leader
 /// would append client writes to a partition that should follow the source.

@@ -168,7 +168,7 @@ impl Round<'_> {
                     .collect()
             }
             // In the other phases, no decided cutover or failback is being carried out, so there is nothing
-            // to switch. (When a mirror takes over an existing topic, the `claims` module makes that topic's
+            // to switch. (When a mirror claims an existing topic, the `claims` module makes that topic's
             // partitions follow the source.)
             _ => Vec::new(),
         }

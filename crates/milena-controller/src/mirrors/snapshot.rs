@@ -54,7 +54,7 @@ impl Partition<'_> {
 pub(super) struct MirrorSnapshot<'a> {
     /// Partitions of the mirror's topics.
     pub(super) partitions: Vec<Partition<'a>>,
-    /// Partitions of the existing topics that the mirror is about to take over.
+    /// Partitions of the existing topics that the mirror is about to claim.
     pub(super) claimed: Vec<Partition<'a>>,
     /// Ids of the topics in which at least one partition is not being copied from the source cluster by this
     /// mirror.
@@ -209,10 +209,10 @@ impl<'a> MirrorSnapshot<'a> {
     }
 
     /// Returns a message that says why a cutover or failback cannot enter its next phase yet. Either a broker
-    /// reports a pending step, or the mirror is still taking over topics that already existed in this
+    /// reports a pending step, or the mirror is still claiming topics that already existed in this
     /// cluster.
     pub(super) fn awaited(&self) -> Option<&'a str> {
-        let claims = (!self.claimed.is_empty()).then_some("the mirror is still taking over existing topics");
+        let claims = (!self.claimed.is_empty()).then_some("the mirror is still claiming existing topics");
         self.reports().find_map(|report| report.found.waits_for.first()).map(String::as_str).or(claims)
     }
 

@@ -14,7 +14,7 @@ pub(crate) struct Load {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Following {
     pub(super) partitions: i64,
-    /// The partitions in which the broker is the second replica, and so takes over if the leader stops.
+    /// The partitions in which the broker is the second replica, and so is elected if the leader stops.
     pub(super) as_successor: i64,
 }
 

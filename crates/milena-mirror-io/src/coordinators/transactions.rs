@@ -365,7 +365,7 @@ impl CoordinatorProxy {
 impl PartitionRelay for CoordinatorProxy {
     fn add_partitions<'a>(&'a self, request: &'a Add) -> Option<BoxFuture<'a, Option<i16>>> {
         let image = &self.node.view().image;
-        (!image.mirrors.is_empty() || image.from_memory).then(|| {
+        (!image.mirrors.is_empty() || image.from_cache).then(|| {
             let added = async move {
                 super::proxied_response(self.add(i16::MAX, request, None).await.map(|()| 0), |code| code)
             };

@@ -23,7 +23,7 @@ use crate::Mirror;
 
 /// Name under which this task contributes its findings to the mirror's status report.
 const PART: &str = "claims";
-/// Interval between checks while a mirror is taking over an existing local topic.
+/// Interval between checks while a mirror is claiming an existing local topic.
 const INTERVAL: Duration = Duration::from_millis(20);
 /// Delay after a failed request to the source.
 const RETRY_DELAY: Duration = Duration::from_millis(500);
@@ -47,7 +47,7 @@ struct Claimer {
     blocked: HashMap<PartitionKey, BlockedReplica>,
 }
 
-/// Runs until the task is dropped. Whenever the mirror takes over (claims) existing local topics, blocks
+/// Runs until the task is dropped. Whenever the mirror claims existing local topics, blocks
 /// writes to this broker's replicas of them, and compares the logs that this broker leads with the source's.
 pub(crate) async fn run(mirror: Arc<Mirror>) {
     let mut plans = mirror.plan_changes();
@@ -62,7 +62,7 @@ pub(crate) async fn run(mirror: Arc<Mirror>) {
 }
 
 impl Claimer {
-    /// Blocks writes to the existing local topics that the mirror is taking over, and compares their logs
+    /// Blocks writes to the existing local topics that the mirror is claiming, and compares their logs
     /// with the source's. Never returns; the caller cancels it when the mirror's plan changes.
     async fn act_on(&mut self, plan: &MirrorPlan) {
         if std::mem::replace(&mut self.round, plan.claims.round) != plan.claims.round {
@@ -85,8 +85,8 @@ impl Claimer {
         }
     }
 
-    /// Blocks writes to the replicas of the existing local topics that the mirror is taking over, and
-    /// unblocks the replicas that it no longer takes over.
+    /// Blocks writes to the replicas of the existing local topics that the mirror is claiming, and
+    /// unblocks the replicas that it no longer claims.
     ///
     /// Returns two lists: the results for the logs that have been compared with the source's, and the logs
     /// that are still to be compared.
@@ -119,7 +119,7 @@ impl Claimer {
                     topic.partition(key.partition).map(|published| published.partition_epoch);
                 match outcome {
                     // Only the leader reports a result. It also waits until its replica and the metadata
-                    // image have the same partition epoch, because the decision to take over the topic
+                    // image have the same partition epoch, because the decision to claim the topic
                     // (`is_allowed`) was based on that image.
                     _ if !replica.is_leader() || published_epoch != Some(state.partition_epoch) => {}
                     Some(outcome) => {

@@ -43,7 +43,7 @@ use crate::Mirror;
 pub(crate) const TOPICS_PER_REQUEST: usize = 500;
 /// Maximum number of concurrent jobs, such as writes to the control plane.
 const MAX_CONCURRENT_JOBS: usize = 32;
-/// Delay before the mirror tries again to take over (claim) an existing local topic after a rejection.
+/// Delay before the mirror tries again to claim an existing local topic after a rejection.
 const CLAIM_RETRY_DELAY: Duration = Duration::from_secs(10);
 /// How long a local topic may differ from the source's topic before the mirror's status reports the
 /// difference.
@@ -214,7 +214,7 @@ impl Follower {
         Some(blocking_trouble(Reason::TopicNotFollowed.as_str(), message))
     }
 
-    /// Checks whether the mirror can take over (claim) topics that already exist in this cluster, by
+    /// Checks whether the mirror can claim topics that already exist in this cluster, by
     /// comparing their logs with the source's. Returns the ids of the topics whose partitions the controller
     /// should now assign to the mirror.
     async fn claim(
@@ -461,7 +461,7 @@ impl ComparisonContext<'_> {
         })
     }
 
-    /// Checks that the mirror can take over an existing local topic: each local log must be a prefix of the
+    /// Checks that the mirror can claim an existing local topic: each local log must be a prefix of the
     /// source's log.
     ///
     /// This check runs again after the controller has assigned the topic's partitions to the mirror, when

@@ -38,7 +38,7 @@ pub struct Comparison {
     pub their_start: i64,
 }
 
-/// Returns whether the metadata allows a mirror to take over a topic that already exists in this cluster. The
+/// Returns whether the metadata allows a mirror to claim a topic that already exists in this cluster. The
 /// caller must also check that the topic's logs match the source's logs.
 #[must_use]
 pub fn may_claim(plan: &MirrorPlan, image: &ClusterImage, topic: &Topic) -> bool {
@@ -49,7 +49,7 @@ pub fn may_claim(plan: &MirrorPlan, image: &ClusterImage, topic: &Topic) -> bool
 
 /// Returns whether a partition leader may fetch a topic's records from the source.
 ///
-/// Fetching can delete local records, so it starts only after the mirror has finished taking over an existing
+/// Fetching can delete local records, so it starts only after the mirror has finished claiming an existing
 /// local topic. The claim blocks writes, compares the logs a last time, and finally records the source
 /// topic in the KafkaTopic (`topic.origin`).
 #[must_use]
@@ -103,7 +103,7 @@ fn is_mirrored(topic: &Topic, index: i32) -> bool {
     topic.partition(index).is_some_and(|state| state.mirror.is_some())
 }
 
-/// Checks whether a mirror may take over an existing local topic. `logs` has an entry for each partition that
+/// Checks whether a mirror may claim an existing local topic. `logs` has an entry for each partition that
 /// exists in both clusters.
 ///
 /// # Errors

@@ -96,7 +96,7 @@ impl Run {
             65..75 => self.broker.compare_claims(&self.source),
             75..85 => self.broker.fetch(&self.source, &mut self.ledger),
             85..89 => {
-                // Produce mostly to topics that a mirror has started to take over, because that is when
+                // Produce mostly to topics that a mirror has started to claim, because that is when
                 // records could be lost.
                 if self.broker.has_seen_mirror(topic) || self.random.random_bool(0.05) {
                     self.broker.produce(topic, index, &mut self.source, &mut self.ledger);
@@ -170,7 +170,7 @@ impl Run {
     fn check_records(&self) {
         let (seed, image) = (self.seed, self.store.image());
         let readable = self.broker.records_of(|id| image.topic_by_id(id).is_some());
-        let restorable = self.broker.records_of(|id| image.away.contains_key(&id));
+        let restorable = self.broker.records_of(|id| image.soft_deleted.contains_key(&id));
         assert!(self.ledger.local.is_subset(&readable), "seed {seed}: an acknowledged record is gone");
         let is_kept = |record| [&readable, &restorable, &self.expired].iter().any(|set| set.contains(record));
         assert!(self.ledger.mirrored.iter().all(is_kept), "seed {seed}: a mirrored record is gone");

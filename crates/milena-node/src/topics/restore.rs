@@ -84,7 +84,7 @@ impl RestoreRequest {
                 count,
             ));
         }
-        let topic = node.view().image.away.get(&self.id)?.clone();
+        let topic = node.view().image.soft_deleted.get(&self.id)?.clone();
         let (spec, object) = (&topic.spec, Some(topic.object.clone()));
         let partitions = spec.partitions.max(topic.count);
         Some((

@@ -150,7 +150,7 @@ impl World {
             process.draining = true;
             self.trace(|| format!("broker {broker} drains"));
         } else {
-            // Simulate a shutdown in which no other broker takes over leadership in time.
+            // Simulate a shutdown in which no other broker becomes the leader in time.
             self.stop(broker);
         }
     }

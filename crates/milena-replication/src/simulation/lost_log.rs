@@ -41,7 +41,7 @@ fn records_survive(seed: u64) -> bool {
 }
 
 #[test]
-fn complete_replica_takes_over_in_any_order_of_restarts() {
+fn complete_replica_is_elected_in_any_order_of_restarts() {
     (0..200).for_each(|seed| assert!(records_survive(seed), "seed {seed}"));
 }
 

@@ -66,7 +66,7 @@ fn the_second_copy_replaces_a_lost_directory() {
     assert_eq!((memory.broker_epoch(), states(&memory.resume().unwrap())), (7, vec![Some(state(2, 2))]));
     let published = memory.remember(&seen(&[(1, 1)]));
     assert_eq!(
-        (states(&published), published.older),
+        (states(&published), published.stale_states),
         (vec![None], 1),
         "the state is older than the cached one"
     );
@@ -138,7 +138,7 @@ fn a_failing_copy_takes_only_its_directory_offline() {
         fs::remove_file(disks.file(failing)).unwrap();
         memory.copies.let_writes_be_refused(failing);
         let published = memory.remember(&seen(&[(2, 2)]));
-        assert_eq!((states(&published), published.unkept), (vec![Some(state(2, 2))], false));
+        assert_eq!((states(&published), published.cache_write_failed), (vec![Some(state(2, 2))], false));
         assert!(!memory.behind().load(Ordering::Acquire));
         assert_eq!(out_of_service(&dirs), [disks.path(failing)]);
         for kept in (0..3).filter(|number| *number != failing) {
@@ -176,7 +176,7 @@ fn partitions_are_frozen_if_all_copies_fail() {
     memory.remember(&seen(&[(1, 1)]));
     (0..2).for_each(|copy| memory.copies.let_writes_fail(copy));
     let published = memory.remember(&seen(&[(2, 2)]));
-    assert_eq!((states(&published), published.unkept), (vec![Some(state(1, 1))], true));
+    assert_eq!((states(&published), published.cache_write_failed), (vec![Some(state(1, 1))], true));
     assert!(memory.behind().load(Ordering::Acquire) && out_of_service(&dirs).is_empty());
     memory.remember(&seen(&[(2, 2)]));
     assert_eq!((disks.held(0), disks.held(1)), (vec![Some(state(2, 2))], vec![Some(state(2, 2))]));

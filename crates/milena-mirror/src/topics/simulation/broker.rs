@@ -56,7 +56,7 @@ pub(crate) struct Broker {
     logs: HashMap<Key, Log>,
     tasks: BTreeMap<String, Tasks>,
     /// Names of the topics that a mirror has started to work on. Either this broker has fetched the topic
-    /// from the source, or it has reported it as an existing local topic that the mirror could take over.
+    /// from the source, or it has reported it as an existing local topic that the mirror could claim.
     seen: BTreeSet<String>,
 }
 

@@ -2,6 +2,7 @@
 
 mod batch;
 mod partitioner;
+mod request_size;
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -25,6 +26,7 @@ use tokio::time::sleep_until;
 use crate::{Cluster, Error, Header, KafkaError, Resource, Result, Topic, cluster::Backoff};
 use batch::{Batch, max_record_bytes};
 pub use partitioner::Partitioner;
+use request_size::max_request_bytes;
 
 /// The last Produce version that identifies topics by name instead of id.
 const PRODUCE_VERSION: i16 = 12;
@@ -36,10 +38,6 @@ const MIN_ROUND_BYTES: usize = 64 << 10;
 const MIN_SHARE_BYTES: usize = 4 << 10;
 /// Number of rounds that fit in the response timeout at the measured rate, as a margin for a link that slows down.
 const ROUNDS_PER_TIMEOUT: u32 = 3;
-/// Number of bytes that one request to each leader may have together, on a link that may be slow. The measured rate
-/// cannot raise it, because a link may allow a burst, and records may compress well for a while. Pipelined requests do
-/// not count, because their timeouts start one after the other.
-const MAX_WAITING_BYTES: usize = 512 << 10;
 /// Number of buffered bytes that triggers a send.
 const FULL_BUFFER_BYTES: usize = 8 << 20;
 /// Number of buffered bytes after which records without a key go to the next partition.
@@ -448,8 +446,11 @@ impl Writer {
         }
         let leader_of = |partition: &i32| self.leaders.get(partition).copied().flatten();
         let leaders = queues.keys().map(leader_of).collect::<BTreeSet<_>>().len();
-        let request_bytes =
-            if self.options.slow_start { MAX_WAITING_BYTES / leaders.max(1) } else { FULL_BATCH_BYTES };
+        let request_bytes = if self.options.slow_start {
+            max_request_bytes(queues.values().flatten(), leaders)
+        } else {
+            FULL_BATCH_BYTES
+        };
         let (share, mut sent) = (self.share_of_round(queues).min(request_bytes), 0);
         let (mut round, mut malformed) = (Round::new(), Vec::new());
         for (partition, queue) in queues.iter_mut() {

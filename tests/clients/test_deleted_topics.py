@@ -31,7 +31,8 @@ def test_deleted_topic_returns_with_its_records_and_offsets(cli):
     cli("consume orders -g billing")
     assert "can undo this for up to 1d" in cli("topics delete orders", check=False).stderr
     cli("topics delete orders --yes")
-    assert fetched_offsets(cli.broker, "billing") == {NO_OFFSET}
+    # As in Kafka, the group coordinator learns of a deletion in the background.
+    wait.until(lambda: fetched_offsets(cli.broker, "billing") == {NO_OFFSET}, "the removal of the offsets")
     cli("topics create orders -p 2")
     assert (cli.values("orders"), fetched_offsets(cli.broker, "billing")) == ([], {NO_OFFSET})
 

@@ -48,7 +48,14 @@ pub fn reassignment(topic: &KafkaTopic, moves: &Moves, replicas: Option<i32>) ->
     let mut all = requested_assignments(topic, names::REASSIGN);
     all.0.extend(moves.0.clone());
     let own = own_replicas(topic, moves, replicas);
-    [(names::REASSIGN, Some(all.to_string())), (names::OWN_REPLICAS, own)].into()
+    let mut annotations: Annotations =
+        [(names::REASSIGN, Some(all.to_string())), (names::OWN_REPLICAS, own)].into();
+    // The user has not chosen the new factor either, so it must not undo a later reassignment.
+    let assigned = topic.annotations().get(names::ASSIGNED_REPLICAS).and_then(|text| text.parse().ok());
+    if assigned.is_some() && assigned == topic.spec.replicas {
+        annotations.insert(names::ASSIGNED_REPLICAS, replicas.map(|replicas| replicas.to_string()));
+    }
+    annotations
 }
 
 /// Returns the value of the `OWN_REPLICAS` annotation after the assignments in `placed`. The annotation lists
@@ -112,6 +119,17 @@ mod tests {
         topic.status = Some(KafkaTopicStatus { partitions: 3, ..KafkaTopicStatus::default() });
         assert_eq!(growth(&topic, 2, &Moves::default()).unwrap_err().code, ResponseError::InvalidPartitions);
         assert_eq!(growth(&topic, 4, &Moves::default()).unwrap(), Some(Annotations::new()));
+    }
+
+    #[test]
+    fn reassignment_keeps_track_of_who_chose_the_factor() {
+        for (before, after) in [(None, None), (Some("2"), Some("3")), (Some("1"), Some("1"))] {
+            let mut topic = topic(1);
+            annotate(&mut topic, [(names::ASSIGNED_REPLICAS, before.map(str::to_owned))].into());
+            let wanted = reassignment(&topic, &Moves([(0, vec![0, 1, 2])].into()), Some(3));
+            annotate(&mut topic, wanted);
+            assert_eq!(topic.annotations().get(names::ASSIGNED_REPLICAS).map(String::as_str), after);
+        }
     }
 
     #[test]

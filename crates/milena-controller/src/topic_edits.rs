@@ -99,7 +99,7 @@ impl ClusterView<'_> {
     }
 
     /// Exempts reassigned partitions from a `spec.replicas` that [`Self::keep_assigned_factor`] has set. The user has
-    /// not chosen that factor, so it must not undo a later reassignment.
+    /// not chosen that factor, so it must not undo a later reassignment. That ends when the user changes the factor.
     fn exempt_reassigned(
         &self,
         name: &str,
@@ -108,7 +108,8 @@ impl ClusterView<'_> {
     ) -> Option<TopicEdit> {
         let factor = annotation(object, names::ASSIGNED_REPLICAS)?.parse().ok()?;
         if object.spec.replicas != Some(factor) {
-            return None;
+            let annotations = [(names::ASSIGNED_REPLICAS, None)].into();
+            return Some(TopicEdit { annotations, ..TopicEdit::new(name, object) });
         }
         let Moves(mut requested) = annotation(object, names::REASSIGN)?.parse().ok()?;
         requested.retain(|_, target| target.iter().all(|id| self.brokers.contains_key(id)));

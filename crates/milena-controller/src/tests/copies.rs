@@ -301,6 +301,23 @@ fn factor_from_a_reassignment_undoes_no_later_reassignment() {
 }
 
 #[test]
+fn factor_becomes_explicit_when_the_user_changes_it() {
+    let mut world = World::new(1);
+    scale(&mut world, 3);
+    create(&mut world, "a", 1, None);
+    settle(&mut world);
+    request_moves(&mut world, "a", &[(0, &[0, 1])]);
+    finish(&mut world);
+    for replicas in [3, 2] {
+        world.change("a", |topic| topic.spec.replicas = Some(replicas));
+        finish(&mut world);
+    }
+    request_moves(&mut world, "a", &[(0, &[0])]);
+    finish(&mut world);
+    assert_eq!(factor(&world, "a"), 2);
+}
+
+#[test]
 fn explicit_factor_outlasts_reassignments() {
     let mut world = World::new(1);
     scale(&mut world, 3);

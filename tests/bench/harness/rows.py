@@ -358,47 +358,16 @@ ROWS = [
 # The results shown in docs/reference/benchmarks.md: the workload's name, the quantity's key, and the label to
 # show.
 HEADLINES = [
-    *(
-        (f"Small batches: {load}", key, f"Small batches, {load}: {title}")
-        for load in ("300 partitions, librdkafka", "3,000 partitions, librdkafka", "300 partitions, Java")
-        for key, title in (("record_cpu", "CPU of all brokers"), ("p99", "end-to-end p99"))
-    ),
-    ("Everything on: Java and librdkafka clients", "cpu", "Everything on: CPU of all brokers"),
-    ("Everything on: Java and librdkafka clients", "rate", "Everything on: throughput"),
-    ("Everything on: Java and librdkafka clients", "p99", "Everything on: end-to-end p99"),
-    ("Everything on: Java and librdkafka clients", "resident", "Everything on: RSS of all brokers"),
-    ("Everything on: Java and librdkafka clients", "uploaded", "Everything on: uploads"),
-    ("Fan-in: 5,000 connections", "record_cpu", "Fan-in: broker CPU"),
-    ("Fan-in: 5,000 connections", "rate", "Fan-in: records"),
-    ("Fan-in: 5,000 connections", "p99", "Fan-in: p99 until acknowledged"),
-    ("Fan-in: 5,000 connections", "resident", "Fan-in: RSS"),
-    ("Idle partitions: tiered, 3 replicas", "usage", "Idle partitions: CPU of all brokers"),
     ("Produce: 1 KB records, acks=1", "cpu", "Produce: broker CPU"),
     ("Produce: 100 B records, acks=all", "cpu", "Produce 100 B records with acks=all: broker CPU"),
     ("Produce: 1 KB records, acks=1, 16 KiB batches", "cpu", "Produce 16 KiB batches: broker CPU"),
-    ("Produce: 1 KB records, acks=1, lz4", "cpu", "Produce with lz4: broker CPU"),
-    ("TLS 1.3: produce, 1 KB records", "cpu", "Produce with TLS: broker CPU"),
-    ("Tiering: produce and upload, 1 KB records", "on", "Produce with tiering: broker CPU"),
-    ("Tiering: produce and upload, 1 KB records", "ratio", "Produce with tiering: CPU with tiering on / off"),
     ("Consume: catch-up, 1 KB records", "cpu", "Consume: broker CPU"),
     ("Replication 3: 1 KB records, acks=all, all brokers", "cpu", "3 replicas: CPU of all brokers"),
     ("Replication 3: 1 KB records, acks=all, all brokers", "rate", "3 replicas: throughput"),
-    ("Replication 3: 1 KB records, acks=all, client TLS only", "cpu", "3 replicas with client TLS: CPU of all brokers"),
-    (
-        "Replication 3: 1 KB records, acks=all, client and inter-broker TLS",
-        "cpu",
-        "3 replicas with TLS everywhere: CPU of all brokers",
-    ),
-    ("Replication 3: sequential transactions of 100 records", "rate", "Transactions of 100 records"),
     (
         "Latency: end to end at 30 MB/s of 1 KB records, sustained, with disk writeback",
         "p99",
         "End-to-end latency at 30 MB/s: p99",
-    ),
-    (
-        "Latency: end to end at 100 MB/s of 1 KB records, sustained, with disk writeback",
-        "p99",
-        "End-to-end latency at 100 MB/s: p99",
     ),
     ("Start: from exec to the first response, empty data directory", "seconds", "Startup until the first response"),
 ]

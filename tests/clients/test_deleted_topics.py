@@ -1,6 +1,7 @@
 """Topics that a Kafka client deletes can be restored, in standalone mode and with an operator."""
 
 import json
+import os
 
 import pytest
 
@@ -26,6 +27,11 @@ def fetched_offsets(broker, group):
     return found
 
 
+def log_directories(broker, topic):
+    # Unlike `Path.rglob`, `os.walk` skips a directory that the broker removes during the walk.
+    return [name for _, names, _ in os.walk(broker.data_dir) for name in names if name.startswith(f"{topic}-")]
+
+
 @pytest.mark.own_broker
 def test_deleted_topic_returns_with_its_records_and_offsets(cli):
     cli("consume orders -g billing")
@@ -46,7 +52,7 @@ def test_deleted_topic_returns_with_its_records_and_offsets(cli):
     cli("configs set brokers milena.deleted.topics.retention.ms=0 --yes")
     assert "cannot be undone" in cli("topics delete orders", check=False).stderr
     cli("topics delete orders --yes")
-    wait.until(lambda: not list(cli.broker.data_dir.rglob("orders-*")), "the removal of all logs")
+    wait.until(lambda: not log_directories(cli.broker, "orders"), "the removal of all logs")
 
 
 @pytest.fixture(scope="module")

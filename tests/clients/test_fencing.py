@@ -167,11 +167,14 @@ def test_old_backup_is_fenced_until_a_takeover_is_requested(start, original, tmp
     restored = start("original")
     assert_fenced(restored, "cluster.json")
     assert_serves(restored, SHARED)
+    puts = restored.metric('milena_bucket_requests_total{kind="put"}')
+    assert puts == 0, "a write could re-create cluster.json just after its deletion"
     (tmp_path / "bucket/cluster.json").unlink()
     wait.until(lambda: health(restored).returncode == 0, "the takeover")
     wait.until(lambda: len(restored.admin.read_all("orders")) > len(SHARED), "the log to continue after the manifest")
     assert_serves(restored, SHARED + ORIGINAL)
     upload(restored, COPIED, 35)
+    assert restored.metric('milena_bucket_requests_total{kind="put"}') > 0
 
 
 @pytest.mark.parametrize(

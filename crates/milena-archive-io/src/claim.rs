@@ -275,6 +275,9 @@ pub(super) async fn open_gate(storage: &Storage, node: &Node) -> Result<(), Buck
             storage.ownership.check_no_heartbeat(wait).await?;
         }
         storage.has_yielded.store(true, Ordering::Relaxed);
+        // A fenced cluster must stop before the next check, whose write would re-create a `cluster.json` that an
+        // administrator has just deleted to request a takeover.
+        storage.ownership.check_may_acquire(claim.incarnation).await?;
         claim.check_conditions(&storage.ungated).await?;
         storage.ownership.acquire(claim.incarnation).await
     };

@@ -215,16 +215,7 @@ impl Ownership {
     pub async fn acquire(&self, incarnation: Option<Uuid>) -> Result<(), BucketError> {
         let state = &mut *self.state.lock().await;
         for _ in 0..MAX_ATTEMPTS {
-            let found = self.read().await?;
-            let mut is_own = false;
-            if let Some((record, _)) = found {
-                let is_void = incarnation.is_some() && incarnation != record.incarnation;
-                match self.store.standing(record.token, state.saved.contains(&record.token)).await {
-                    Standing::Owner => is_own = true,
-                    Standing::Fenced(reason) if !is_void => return Err(self.fence(state, &record, reason)),
-                    Standing::Fenced(_) | Standing::TakeoverRequested => {}
-                }
-            }
+            let (found, is_own) = self.read_replaceable(state, incarnation).await?;
             match self.replace(state, found, is_own, incarnation).await {
                 Ok(()) if is_own => return Ok(()),
                 // Retry if another writer changed `owner.json` first. A new owner also repeats the loop after
@@ -235,6 +226,30 @@ impl Ownership {
             }
         }
         Err(self.contended())
+    }
+
+    /// Checks that [`Ownership::acquire`] would not find this cluster fenced. Writes nothing.
+    ///
+    /// # Errors
+    /// As [`Ownership::acquire`].
+    pub async fn check_may_acquire(&self, incarnation: Option<Uuid>) -> Result<(), BucketError> {
+        self.read_replaceable(&mut *self.state.lock().await, incarnation).await.map(drop)
+    }
+
+    /// Returns `owner.json` and whether its token is this cluster's. Fails if this cluster may not replace the token.
+    async fn read_replaceable(
+        &self,
+        state: &mut State,
+        incarnation: Option<Uuid>,
+    ) -> Result<(Option<(OwnerRecord, Version)>, bool), BucketError> {
+        let found = self.read().await?;
+        let Some((record, _)) = found else { return Ok((None, false)) };
+        let is_void = incarnation.is_some() && incarnation != record.incarnation;
+        match self.store.standing(record.token, state.saved.contains(&record.token)).await {
+            Standing::Owner => Ok((found, true)),
+            Standing::Fenced(reason) if !is_void => Err(self.fence(state, &record, reason)),
+            Standing::Fenced(_) | Standing::TakeoverRequested => Ok((found, false)),
+        }
     }
 
     /// Checks that the heartbeat count in `owner.json` does not change during `wait`. The prefix's owner

@@ -429,12 +429,18 @@ def test_damaged_tombstone_rewrites_one_segment(cluster_of):
         with contextlib.suppress(FileNotFoundError):
             return uncompacted.isdisjoint(segment.batches(path)[1].crc for path in paths)
 
+    def compact(paths):
+        # Compaction sets no horizons while a replica is out of sync.
+        cluster.wait_for_health("Healthy")
+        cluster.milena("topics", "alter", "users", "--config", "cleanup.policy=compact", "--yes")
+        wait.until(lambda: has_horizons(paths), f"compaction in {paths[0].parent}")
+
     # The replicas compact one after the other, so their delete horizons differ.
     with cluster.missed_by(1):
-        cluster.milena("topics", "alter", "users", "--config", "cleanup.policy=compact", "--yes")
-        wait.until(lambda: has_horizons(own), "the leader's compaction")
-    wait.until(lambda: has_horizons(other), "the follower's compaction")
-    cluster.wait_for_health("Healthy")
+        compact(own)
+        cluster.milena("topics", "alter", "users", "--config", "cleanup.policy=delete", "--yes")
+    compact(other)
+    assert own[1].read_bytes() != other[1].read_bytes()
     original = [hash(path.read_bytes()) for path in own]
     flip(65, batch=1)(own[1])
     cluster.milena("topics", "verify", "users")

@@ -20,7 +20,7 @@ from harness.source_proxy import SourceProxy, read_frame
 pytestmark = pytest.mark.own_broker
 PRODUCE_VERSION = 12
 NOT_LEADER_OR_FOLLOWER, NOT_ENOUGH_REPLICAS, TOPIC_AUTHORIZATION_FAILED = 6, 19, 29
-FIRST_ROUND_BYTES = 64 << 10
+FIRST_ROUND_BYTES, MAX_REQUEST_BYTES = 64 << 10, 512 << 10
 # An upper bound on the bytes of a round's requests that are not in batches.
 REQUEST_HEADER_BYTES = 1_000
 # A round's size follows the measured rate and this timeout, so even an overloaded machine counts as a fast link.
@@ -120,6 +120,22 @@ def test_leaders_share_a_small_first_round(three, tmp_path, partitions, size):
         assert "TOPIC_AUTHORIZATION_FAILED" in milena("-b", bootstrap, "produce", "t", file, check=False).stderr
     assert sum(map(sum, sizes.values())) <= max(FIRST_ROUND_BYTES, size) + REQUEST_HEADER_BYTES
     assert len(sizes) == (3 if size < FIRST_ROUND_BYTES else 1)
+
+
+def test_requests_to_several_leaders_grow_on_a_fast_link(three, tmp_path):
+    Commands(three)("topics create t -p 3 -r 1")
+    file, _ = write_lines(tmp_path, 15_000, 400)
+    sizes = {}
+
+    def measure(relay, request):
+        sizes.setdefault(relay.server.port, []).append(len(request))
+        return [relay.forward(request)]
+
+    with proxied(three, measure) as bootstrap:
+        milena("-b", bootstrap, *FAST_LINK, "produce", "t", "--leader-only", file)
+    second, third = (sum(of_leader[number] for of_leader in sizes.values()) for number in (1, 2))
+    assert second <= MAX_REQUEST_BYTES + REQUEST_HEADER_BYTES
+    assert third > 2 * MAX_REQUEST_BYTES
 
 
 def test_slow_first_round_limits_the_second(own_broker, tmp_path):

@@ -26,7 +26,7 @@ use tokio::time::sleep_until;
 use crate::{Cluster, Error, Header, KafkaError, Resource, Result, Topic, cluster::Backoff};
 use batch::{Batch, max_record_bytes};
 pub use partitioner::Partitioner;
-use request_size::max_request_bytes;
+use request_size::{RoundSize, Window};
 
 /// The last Produce version that identifies topics by name instead of id.
 const PRODUCE_VERSION: i16 = 12;
@@ -126,6 +126,8 @@ pub struct Writer {
     max_batch_bytes: usize,
     /// Number of uncompressed bytes that a round may send to all leaders together, because they share the link.
     round_bytes: usize,
+    /// The limit for requests, if the link may be slow.
+    window: Option<Window>,
     throttled_until: Option<Instant>,
     buffer: Vec<NewRecord>,
     bytes: usize,
@@ -196,6 +198,7 @@ impl Writer {
             sequences: BTreeMap::new(),
             max_batch_bytes: usize::MAX,
             round_bytes: if options.slow_start { MIN_ROUND_BYTES } else { usize::MAX },
+            window: options.slow_start.then(Window::new),
             throttled_until: None,
             buffer: Vec::new(),
             bytes: 0,
@@ -424,7 +427,12 @@ impl Writer {
     }
 
     /// Adapts the size of the next round to the rate at which the batches of the last round were acknowledged.
-    fn resize_round(&mut self, outcomes: &[Outcome<'_>], elapsed: Duration) {
+    fn resize_round(&mut self, outcomes: &[Outcome<'_>], sent: RoundSize, elapsed: Duration) {
+        if let Some(window) = &mut self.window
+            && outcomes.iter().all(|(_, result)| result.is_ok())
+        {
+            window.resize(sent, elapsed, self.cluster.config().answer);
+        }
         let acknowledged = outcomes.iter().filter(|(_, result)| result.is_ok());
         let bytes: usize = acknowledged.map(|(batch, _)| batch.max_bytes).sum();
         let target = self.cluster.config().answer / ROUNDS_PER_TIMEOUT;
@@ -446,12 +454,8 @@ impl Writer {
         }
         let leader_of = |partition: &i32| self.leaders.get(partition).copied().flatten();
         let leaders = queues.keys().map(leader_of).collect::<BTreeSet<_>>().len();
-        let request_bytes = if self.options.slow_start {
-            max_request_bytes(queues.values().flatten(), leaders)
-        } else {
-            FULL_BATCH_BYTES
-        };
-        let (share, mut sent) = (self.share_of_round(queues).min(request_bytes), 0);
+        let request_bytes = self.window.as_ref().map_or(FULL_BATCH_BYTES, |it| it.max_request_bytes(leaders));
+        let (share, mut sent) = (self.share_of_round(queues).min(request_bytes), RoundSize::default());
         let (mut round, mut malformed) = (Round::new(), Vec::new());
         for (partition, queue) in queues.iter_mut() {
             let leader = leader_of(partition);
@@ -459,13 +463,15 @@ impl Writer {
             // A request can have only one batch of a partition.
             let mut first_request = 0;
             for _ in 0..if pipelined.contains(partition) { MAX_BATCHES_IN_FLIGHT } else { 1 } {
-                let space = self.round_bytes.saturating_sub(sent);
+                let space = self.round_bytes.saturating_sub(sent.uncompressed_bytes);
                 // A round sends at least one record, however large it is.
-                if sent > 0 && queue.front().is_some_and(|batch| min_split_bytes(batch) > space) {
+                if sent.uncompressed_bytes > 0
+                    && queue.front().is_some_and(|batch| min_split_bytes(batch) > space)
+                {
                     break;
                 }
                 let Some(batch) = self.take_batch(queue, share.min(space)) else { break };
-                sent += batch.max_bytes;
+                sent.uncompressed_bytes += batch.max_bytes;
                 let mut builder = BatchBuilder::new(0).compression(self.options.codec);
                 if let Some((id, epoch)) = self.producer {
                     builder = builder.producer(id, epoch.wrapping_add(sequence.epoch_bumps), sequence.next);
@@ -473,6 +479,7 @@ impl Writer {
                 sequence.next = increment_sequence(sequence.next, batch.count());
                 match batch::encode(builder, batch.records.iter().map(|(_, record)| *record)) {
                     Ok(bytes) => {
+                        sent.wire_bytes += bytes.len();
                         let requests = round.entry(leader).or_default();
                         first_request =
                             add_to_request(requests, first_request, request_bytes, batch, bytes) + 1;
@@ -492,7 +499,7 @@ impl Writer {
             outcomes.extend(results);
             self.throttled_until = self.throttled_until.max(throttled_until);
         }
-        self.resize_round(&outcomes, start.elapsed());
+        self.resize_round(&outcomes, sent, start.elapsed());
         outcomes.extend(malformed);
         outcomes
     }

@@ -38,6 +38,9 @@ pub struct DeletedTopic {
     /// Partitions with a custom replica count, in the format of [`crate::own_replicas::OwnReplicas`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub own_replicas: Option<String>,
+    /// The KafkaTopic's [`names::ASSIGNED_REPLICAS`] annotation.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub assigned_replicas: Option<String>,
     /// Partitions excluded from load balancing, in the format of [`crate::balance::Pinned`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pinned: Option<String>,
@@ -82,6 +85,7 @@ impl DeletedTopic {
             // Save the resolved topic name, which is the name that clients knew.
             spec: KafkaTopicSpec { topic_name: Some(topic.topic_name().to_owned()), ..topic.spec.clone() },
             own_replicas: annotation(names::OWN_REPLICAS).cloned(),
+            assigned_replicas: annotation(names::ASSIGNED_REPLICAS).cloned(),
             pinned: annotation(names::PINNED).cloned(),
             cut_over_from: annotation(names::MIRROR_OF).cloned(),
             count: 0,
@@ -114,11 +118,14 @@ impl DeletedTopic {
     /// Returns the annotations for a KafkaTopic that restores this topic.
     #[must_use]
     pub fn annotations(&self, topic: Uuid) -> BTreeMap<String, String> {
-        let id = (names::TOPIC_ID.to_owned(), topic.as_hyphenated().to_string());
-        let own = self.own_replicas.clone().map(|own| (names::OWN_REPLICAS.to_owned(), own));
-        let pinned = self.pinned.clone().map(|pinned| (names::PINNED.to_owned(), pinned));
-        let origin = self.cut_over_from.clone().map(|origin| (names::MIRROR_OF.to_owned(), origin));
-        [id].into_iter().chain(own).chain(pinned).chain(origin).collect()
+        let annotations = [
+            (names::TOPIC_ID, Some(topic.as_hyphenated().to_string())),
+            (names::OWN_REPLICAS, self.own_replicas.clone()),
+            (names::ASSIGNED_REPLICAS, self.assigned_replicas.clone()),
+            (names::PINNED, self.pinned.clone()),
+            (names::MIRROR_OF, self.cut_over_from.clone()),
+        ];
+        annotations.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))).collect()
     }
 }
 
@@ -253,6 +260,7 @@ mod tests {
             deleted: Time("2026-03-01T14:30:00Z".parse().unwrap()),
             spec,
             own_replicas: None,
+            assigned_replicas: None,
             pinned: None,
             cut_over_from: None,
             count: 2,
@@ -272,6 +280,16 @@ mod tests {
             topic.text().unwrap().replace("\"replicas=0\"}", "\"replicas=0\"},\"ownerNamespace\":\"shop\"");
         assert_eq!(owned.text().unwrap(), stored);
         assert_eq!(DeletedTopic::read(&stored), Some(owned));
+    }
+
+    #[test]
+    fn restored_topic_remembers_that_a_reassignment_set_its_factor() {
+        let mut topic =
+            KafkaTopic::new("a", serde_json::from_str(r#"{"cluster": "a", "replicas": 2}"#).unwrap());
+        topic.annotations_mut().insert(names::ASSIGNED_REPLICAS.to_owned(), "2".to_owned());
+        let record = DeletedTopic::new(&topic, Timestamp::UNIX_EPOCH).text().unwrap();
+        let restored = DeletedTopic::read(&record).unwrap().annotations(Uuid::nil());
+        assert_eq!(restored[names::ASSIGNED_REPLICAS], "2");
     }
 
     #[test]

@@ -78,6 +78,7 @@ impl Partitions<'_> {
             deleted: topic.metadata.creation_timestamp.clone().unwrap(),
             spec: topic.spec.clone(),
             own_replicas: None,
+            assigned_replicas: None,
             pinned: None,
             cut_over_from: None,
             count: 1,

@@ -122,20 +122,25 @@ def test_leaders_share_a_small_first_round(three, tmp_path, partitions, size):
     assert len(sizes) == (3 if size < FIRST_ROUND_BYTES else 1)
 
 
-def test_requests_to_several_leaders_grow_on_a_fast_link(three, tmp_path):
+@pytest.mark.parametrize(("key", "size", "full_requests"), [("", 400, 1), ("", 300_000, 1), ("{}:", 400, 3)])
+def test_only_keys_give_each_leader_a_full_request(three, tmp_path, key, size, full_requests):
     Commands(three)("topics create t -p 3 -r 1")
-    file, _ = write_lines(tmp_path, 15_000, 400)
-    sizes = {}
+    file = tmp_path / "input"
+    file.write_text("".join(f"{key.format(number)}{'x' * size}\n" for number in range(6_000_000 // size)))
+    sizes, options = {}, ("-K", ":") if key else ()
 
-    def measure(relay, request):
-        sizes.setdefault(relay.server.port, []).append(len(request))
-        return [relay.forward(request)]
+    def reject_second(relay, request):
+        """Ends the command after the first round in which a leader gets its second request."""
+        of_leader = sizes.setdefault(relay.server.port, [])
+        of_leader.append(len(request))
+        return [relay.forward(request) if len(of_leader) == 1 else rejection(request, TOPIC_AUTHORIZATION_FAILED, 3)]
 
-    with proxied(three, measure) as bootstrap:
-        milena("-b", bootstrap, *FAST_LINK, "produce", "t", "--leader-only", file)
-    second, third = (sum(of_leader[number] for of_leader in sizes.values()) for number in (1, 2))
-    assert second <= MAX_REQUEST_BYTES + REQUEST_HEADER_BYTES
-    assert third > 2 * MAX_REQUEST_BYTES
+    with proxied(three, reject_second) as bootstrap:
+        milena("-b", bootstrap, *FAST_LINK, "produce", "t", "--leader-only", *options, file, check=False)
+    # The first round is small, and has a single request if the records are large.
+    first_requests = 3 if size < FIRST_ROUND_BYTES else 1
+    second_round = sum(sorted(size for of_leader in sizes.values() for size in of_leader)[first_requests:])
+    assert 0.8 < second_round / (full_requests * MAX_REQUEST_BYTES) < 1.2
 
 
 def test_slow_first_round_limits_the_second(own_broker, tmp_path):

@@ -26,7 +26,7 @@ use tokio::time::sleep_until;
 use crate::{Cluster, Error, Header, KafkaError, Resource, Result, Topic, cluster::Backoff};
 use batch::{Batch, max_record_bytes};
 pub use partitioner::Partitioner;
-use request_size::{RoundSize, Window};
+use request_size::{Distribution, MAX_REQUEST_BYTES, max_request_bytes};
 
 /// The last Produce version that identifies topics by name instead of id.
 const PRODUCE_VERSION: i16 = 12;
@@ -126,11 +126,10 @@ pub struct Writer {
     max_batch_bytes: usize,
     /// Number of uncompressed bytes that a round may send to all leaders together, because they share the link.
     round_bytes: usize,
-    /// The limit for requests, if the link may be slow.
-    window: Option<Window>,
     throttled_until: Option<Instant>,
     buffer: Vec<NewRecord>,
     bytes: usize,
+    distribution: Distribution,
     /// The round-robin counter that selects the partition for records without a key. It advances with each
     /// send, and after every [`TURN_BYTES`] in the buffer.
     turn: usize,
@@ -198,10 +197,10 @@ impl Writer {
             sequences: BTreeMap::new(),
             max_batch_bytes: usize::MAX,
             round_bytes: if options.slow_start { MIN_ROUND_BYTES } else { usize::MAX },
-            window: options.slow_start.then(Window::new),
             throttled_until: None,
             buffer: Vec::new(),
             bytes: 0,
+            distribution: Distribution::default(),
             turn: 0,
             written: Vec::new(),
         })
@@ -240,7 +239,10 @@ impl Writer {
         }
         let timestamp = Some(record.timestamp.unwrap_or_else(now));
         self.buffer.push(NewRecord { partition: Some(partition), timestamp, ..record.clone() });
-        let bytes = self.bytes + max_record_bytes(record);
+        let (length, is_placed) =
+            (max_record_bytes(record), record.partition.is_some() || record.key.is_some());
+        self.distribution.add(is_placed.then_some(partition), length);
+        let bytes = self.bytes + length;
         self.turn = self.turn.wrapping_add(usize::from(bytes / TURN_BYTES > self.bytes / TURN_BYTES));
         self.bytes = bytes;
         Ok(())
@@ -261,7 +263,7 @@ impl Writer {
     /// # Errors
     /// Stops at the first failure, like [`Writer::flush`].
     pub async fn send_all(&mut self, records: &[NewRecord]) -> Result<Vec<Delivery>> {
-        batch::results_by_record(self.send(records, OnError::Stop).await?).collect()
+        batch::results_by_record(self.send(records, MAX_REQUEST_BYTES, OnError::Stop).await?).collect()
     }
 
     /// Like [`Writer::send_all`], but returns a result for each record. An invalid record does not fail others.
@@ -269,13 +271,15 @@ impl Writer {
     /// # Errors
     /// Sends nothing if a record names a partition that does not exist.
     pub async fn send_each(&mut self, records: &[NewRecord]) -> Result<Vec<Result<Delivery>>> {
-        Ok(batch::results_by_record(self.send(records, OnError::Continue).await?).collect())
+        Ok(batch::results_by_record(self.send(records, MAX_REQUEST_BYTES, OnError::Continue).await?)
+            .collect())
     }
 
     async fn send_buffer(&mut self) -> Result<()> {
         let records = std::mem::take(&mut self.buffer);
+        let window = std::mem::take(&mut self.distribution).window();
         self.bytes = 0;
-        for (batch, result) in self.send(&records, OnError::Stop).await? {
+        for (batch, result) in self.send(&records, window, OnError::Stop).await? {
             self.written.push(Written {
                 partition: batch.partition,
                 offset: result?.offset,
@@ -286,7 +290,12 @@ impl Writer {
     }
 
     /// Sends records in rounds, and keeps them in order within each partition.
-    async fn send<'a>(&mut self, records: &'a [NewRecord], on_error: OnError) -> Result<Vec<Outcome<'a>>> {
+    async fn send<'a>(
+        &mut self,
+        records: &'a [NewRecord],
+        window: usize,
+        on_error: OnError,
+    ) -> Result<Vec<Outcome<'a>>> {
         let (mut queues, mut outcomes) = (self.queue_batches(records)?, Vec::new());
         self.turn = self.turn.wrapping_add(1);
         let cluster = self.cluster.clone();
@@ -299,7 +308,7 @@ impl Writer {
         while !queues.is_empty() {
             // The first failed batch of each partition, and the outcomes of the batches that followed it.
             let (mut failures, mut followers) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
-            for (batch, result) in self.send_round(&mut queues, &pipelined).await {
+            for (batch, result) in self.send_round(&mut queues, &pipelined, window).await {
                 match (followers.get_mut(&batch.partition), result) {
                     (Some(followers), result) => followers.push((batch, result)),
                     (None, Ok(delivery)) => {
@@ -426,13 +435,23 @@ impl Writer {
         (self.round_bytes / shares).max(MIN_SHARE_BYTES)
     }
 
-    /// Adapts the size of the next round to the rate at which the batches of the last round were acknowledged.
-    fn resize_round(&mut self, outcomes: &[Outcome<'_>], sent: RoundSize, elapsed: Duration) {
-        if let Some(window) = &mut self.window
-            && outcomes.iter().all(|(_, result)| result.is_ok())
-        {
-            window.resize(sent, elapsed, self.cluster.config().answer);
+    /// Returns the size limit for the requests to each leader. There are none unless the link may be slow.
+    fn request_limits(&self, queues: &Queues<'_>, window: usize) -> BTreeMap<Option<i32>, usize> {
+        let mut queued = BTreeMap::<_, usize>::new();
+        for batch in queues.values().flatten().filter(|_| self.options.slow_start) {
+            *queued.entry(self.leader_of(batch.partition)).or_default() += batch.max_bytes;
         }
+        let total = queued.values().sum();
+        let limit = |bytes| max_request_bytes(window, bytes, total).max(MIN_SHARE_BYTES);
+        queued.into_iter().map(|(leader, bytes)| (leader, limit(bytes))).collect()
+    }
+
+    fn leader_of(&self, partition: i32) -> Option<i32> {
+        self.leaders.get(&partition).copied().flatten()
+    }
+
+    /// Adapts the size of the next round to the rate at which the batches of the last round were acknowledged.
+    fn resize_round(&mut self, outcomes: &[Outcome<'_>], elapsed: Duration) {
         let acknowledged = outcomes.iter().filter(|(_, result)| result.is_ok());
         let bytes: usize = acknowledged.map(|(batch, _)| batch.max_bytes).sum();
         let target = self.cluster.config().answer / ROUNDS_PER_TIMEOUT;
@@ -448,30 +467,32 @@ impl Writer {
         &mut self,
         queues: &mut Queues<'a>,
         pipelined: &BTreeSet<i32>,
+        window: usize,
     ) -> Vec<Outcome<'a>> {
         if let Some(end) = self.throttled_until.take() {
             sleep_until(end.into()).await;
         }
-        let leader_of = |partition: &i32| self.leaders.get(partition).copied().flatten();
-        let leaders = queues.keys().map(leader_of).collect::<BTreeSet<_>>().len();
-        let request_bytes = self.window.as_ref().map_or(FULL_BATCH_BYTES, |it| it.max_request_bytes(leaders));
-        let (share, mut sent) = (self.share_of_round(queues).min(request_bytes), RoundSize::default());
+        let limits = self.request_limits(queues, window);
+        let (share, mut sent, mut waiting) = (self.share_of_round(queues), 0, 0);
         let (mut round, mut malformed) = (Round::new(), Vec::new());
         for (partition, queue) in queues.iter_mut() {
-            let leader = leader_of(partition);
+            let leader = self.leader_of(*partition);
+            // A single record can exceed a leader's part of the window, so some leaders may have to wait.
+            if self.options.slow_start && waiting >= window && !round.contains_key(&leader) {
+                continue;
+            }
+            let request_bytes = limits.get(&leader).copied().unwrap_or(FULL_BATCH_BYTES);
             let mut sequence = self.sequences.get(partition).copied().unwrap_or_default();
             // A request can have only one batch of a partition.
             let mut first_request = 0;
             for _ in 0..if pipelined.contains(partition) { MAX_BATCHES_IN_FLIGHT } else { 1 } {
-                let space = self.round_bytes.saturating_sub(sent.uncompressed_bytes);
+                let space = self.round_bytes.saturating_sub(sent);
                 // A round sends at least one record, however large it is.
-                if sent.uncompressed_bytes > 0
-                    && queue.front().is_some_and(|batch| min_split_bytes(batch) > space)
-                {
+                if sent > 0 && queue.front().is_some_and(|batch| min_split_bytes(batch) > space) {
                     break;
                 }
-                let Some(batch) = self.take_batch(queue, share.min(space)) else { break };
-                sent.uncompressed_bytes += batch.max_bytes;
+                let Some(batch) = self.take_batch(queue, share.min(space).min(request_bytes)) else { break };
+                sent += batch.max_bytes;
                 let mut builder = BatchBuilder::new(0).compression(self.options.codec);
                 if let Some((id, epoch)) = self.producer {
                     builder = builder.producer(id, epoch.wrapping_add(sequence.epoch_bumps), sequence.next);
@@ -479,8 +500,8 @@ impl Writer {
                 sequence.next = increment_sequence(sequence.next, batch.count());
                 match batch::encode(builder, batch.records.iter().map(|(_, record)| *record)) {
                     Ok(bytes) => {
-                        sent.wire_bytes += bytes.len();
                         let requests = round.entry(leader).or_default();
+                        waiting += if requests.is_empty() { bytes.len() } else { 0 };
                         first_request =
                             add_to_request(requests, first_request, request_bytes, batch, bytes) + 1;
                     }
@@ -499,7 +520,7 @@ impl Writer {
             outcomes.extend(results);
             self.throttled_until = self.throttled_until.max(throttled_until);
         }
-        self.resize_round(&outcomes, sent, start.elapsed());
+        self.resize_round(&outcomes, start.elapsed());
         outcomes.extend(malformed);
         outcomes
     }

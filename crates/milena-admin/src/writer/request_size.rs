@@ -1,86 +1,61 @@
 //! Limits the size of Produce requests, so that they do not time out on a slow link.
 //!
 //! One request to each leader waits for the link at the same time, so the leaders share a window. Pipelined requests
-//! do not count, because their timeouts start one after the other. The window grows with the bytes that the link has
-//! carried, as in TCP's slow start. A measured rate would be too high if the link allows a burst, or if records
-//! compress well for a while.
+//! do not count, because their timeouts start one after the other. The window depends only on the input. A measured
+//! rate would be too high if the link allows a burst, or if records compress well for a while.
 
-use std::time::Duration;
+use std::collections::BTreeMap;
 
 /// Size limit for one request, and the size of the smallest window, in bytes.
-const MAX_REQUEST_BYTES: usize = 512 << 10;
-/// Number of bytes by which the window grows for each byte that a fast round has sent.
-const GROWTH_PER_BYTE: usize = 3;
-/// A round is fast if this many like it fit in the response timeout.
-const FAST_ROUNDS_PER_TIMEOUT: u32 = 20;
+pub(super) const MAX_REQUEST_BYTES: usize = 512 << 10;
 
-/// The number of bytes that one request to each leader may have together.
-pub(super) struct Window(usize);
+/// The bytes of the buffered records by partition. Records that may go to any partition count as one partition, `None`.
+#[derive(Default)]
+pub(super) struct Distribution(BTreeMap<Option<i32>, usize>);
 
-/// The size of a round's batches.
-#[derive(Clone, Copy, Default)]
-pub(super) struct RoundSize {
-    pub uncompressed_bytes: usize,
-    pub wire_bytes: usize,
+impl Distribution {
+    pub(super) fn add(&mut self, partition: Option<i32>, bytes: usize) {
+        *self.0.entry(partition).or_default() += bytes;
+    }
+
+    /// Returns the number of bytes that the waiting requests may have together. It is just enough to send a full
+    /// request for the largest partition in each round, while the other partitions keep pace.
+    pub(super) fn window(&self) -> usize {
+        let largest = self.0.values().copied().max().unwrap_or_default();
+        scale(MAX_REQUEST_BYTES, self.0.values().sum(), largest).max(MAX_REQUEST_BYTES)
+    }
 }
 
-impl Window {
-    pub(super) fn new() -> Window {
-        Window(MAX_REQUEST_BYTES)
-    }
+/// Returns the size limit for a request to a leader that has `leader_bytes` of the `queued_bytes`.
+pub(super) fn max_request_bytes(window: usize, leader_bytes: usize, queued_bytes: usize) -> usize {
+    scale(window, leader_bytes, queued_bytes).min(MAX_REQUEST_BYTES)
+}
 
-    /// Returns the size limit for each request of a round that goes to this number of `leaders`.
-    pub(super) fn max_request_bytes(&self, leaders: usize) -> usize {
-        (self.0 / leaders.max(1)).min(MAX_REQUEST_BYTES)
-    }
-
-    /// Adapts the window to a round that took `elapsed`.
-    pub(super) fn resize(&mut self, size: RoundSize, elapsed: Duration, timeout: Duration) {
-        if elapsed > timeout / FAST_ROUNDS_PER_TIMEOUT {
-            self.0 = (self.0 / 2).max(MAX_REQUEST_BYTES);
-        // A round that leaves most of the window unused does not show that the link can carry more.
-        } else if size.uncompressed_bytes >= self.0 / 2 {
-            self.0 = self.0.saturating_add(size.wire_bytes.saturating_mul(GROWTH_PER_BYTE));
-        }
-    }
+fn scale(bytes: usize, numerator: usize, denominator: usize) -> usize {
+    usize::try_from(bytes as u128 * numerator as u128 / denominator.max(1) as u128).unwrap_or(usize::MAX)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    const FAST: Duration = Duration::from_millis(100);
-    const SLOW: Duration = Duration::from_secs(4);
-
-    /// Returns the limit in KiB for 16 leaders after each round. A round has its uncompressed KiB, its compression
-    /// ratio and its duration.
-    fn limits<const N: usize>(rounds: [(usize, usize, Duration); N]) -> [usize; N] {
-        let mut window = Window::new();
-        rounds.map(|(kib, ratio, elapsed)| {
-            let size = RoundSize { uncompressed_bytes: kib << 10, wire_bytes: (kib << 10) / ratio };
-            window.resize(size, elapsed, Duration::from_secs(60));
-            window.max_request_bytes(16) >> 10
-        })
+    fn window_kib(records: impl IntoIterator<Item = (Option<i32>, usize)>) -> usize {
+        let mut distribution = Distribution::default();
+        records.into_iter().for_each(|(partition, bytes)| distribution.add(partition, bytes));
+        distribution.window() >> 10
     }
 
     #[test]
-    fn fast_link_gets_a_full_request_for_each_leader() {
-        assert_eq!(limits([(512, 1, FAST), (2048, 1, FAST), (8192, 1, FAST)]), [128, 512, 512]);
+    fn window_follows_the_spread_over_partitions() {
+        assert_eq!(window_kib([]), 512);
+        assert_eq!(window_kib([(None, 1000); 12]), 512);
+        assert_eq!(window_kib((0..12).map(|partition| (Some(partition), 1000))), 12 * 512);
+        assert_eq!(window_kib([(Some(0), 2000), (Some(1), 1000), (None, 1000)]), 2 * 512);
     }
 
     #[test]
-    fn small_burst_does_not_grow_the_window() {
-        assert_eq!(limits([(64, 1, FAST), (512, 1, SLOW)]), [32, 32]);
-    }
-
-    #[test]
-    fn only_bytes_on_the_wire_grow_the_window() {
-        assert_eq!(limits([(512, 16, FAST)]), [38]);
-    }
-
-    #[test]
-    fn slow_rounds_shrink_the_window_to_its_first_size() {
-        let slow = (512, 1, SLOW);
-        assert_eq!(limits([(512, 1, FAST), slow, slow, slow]), [128, 64, 32, 32]);
+    fn leaders_share_the_window_by_their_queued_bytes() {
+        let limits = [10, 30, 60].map(|bytes| max_request_bytes(1000 << 10, bytes, 100) >> 10);
+        assert_eq!(limits, [100, 300, 512]);
     }
 }

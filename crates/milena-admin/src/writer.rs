@@ -477,8 +477,10 @@ impl Writer {
         let (mut round, mut malformed) = (Round::new(), Vec::new());
         for (partition, queue) in queues.iter_mut() {
             let leader = self.leader_of(*partition);
-            // A single record can exceed a leader's part of the window, so some leaders may have to wait.
-            if self.options.slow_start && waiting >= window && !round.contains_key(&leader) {
+            // A single record can exceed a leader's part of the window, so some leaders may have to wait. Two may
+            // always be served, because the largest records would otherwise take a round trip each.
+            let is_full = self.options.slow_start && waiting >= window && round.len() >= 2;
+            if is_full && !round.contains_key(&leader) {
                 continue;
             }
             let request_bytes = limits.get(&leader).copied().unwrap_or(FULL_BATCH_BYTES);

@@ -9,48 +9,58 @@ use std::collections::BTreeMap;
 /// Size limit for one request, and the size of the smallest window, in bytes.
 pub(super) const MAX_REQUEST_BYTES: usize = 512 << 10;
 
-/// The bytes of the buffered records by partition. Records that may go to any partition count as one partition, `None`.
+/// Measures how the input spreads over the partitions, in spans that end when one partition has a full request.
 #[derive(Default)]
-pub(super) struct Distribution(BTreeMap<Option<i32>, usize>);
+pub(super) struct Distribution {
+    /// The bytes of the current span by partition. Records that may go to any partition count as one partition, `None`.
+    current: BTreeMap<Option<i32>, usize>,
+    ended_spans: usize,
+    ended_bytes: usize,
+}
 
 impl Distribution {
     pub(super) fn add(&mut self, partition: Option<i32>, bytes: usize) {
-        *self.0.entry(partition).or_default() += bytes;
+        if self.current.get(&partition).is_some_and(|before| before + bytes > MAX_REQUEST_BYTES) {
+            self.ended_spans += 1;
+            self.ended_bytes += std::mem::take(&mut self.current).values().sum::<usize>();
+        }
+        *self.current.entry(partition).or_default() += bytes;
     }
 
-    /// Returns the number of bytes that the waiting requests may have together. It is just enough to send a full
-    /// request for the largest partition in each round, while the other partitions keep pace.
+    /// Returns the number of bytes that the waiting requests may have together, which is the mean size of a span.
     pub(super) fn window(&self) -> usize {
-        let largest = self.0.values().copied().max().unwrap_or_default();
-        scale(MAX_REQUEST_BYTES, self.0.values().sum(), largest).max(MAX_REQUEST_BYTES)
+        let mean = self.ended_bytes.checked_div(self.ended_spans);
+        mean.unwrap_or_else(|| self.current.values().sum()).max(MAX_REQUEST_BYTES)
     }
 }
 
 /// Returns the size limit for a request to a leader that has `leader_bytes` of the `queued_bytes`.
 pub(super) fn max_request_bytes(window: usize, leader_bytes: usize, queued_bytes: usize) -> usize {
-    scale(window, leader_bytes, queued_bytes).min(MAX_REQUEST_BYTES)
-}
-
-fn scale(bytes: usize, numerator: usize, denominator: usize) -> usize {
-    usize::try_from(bytes as u128 * numerator as u128 / denominator.max(1) as u128).unwrap_or(usize::MAX)
+    let share = window as u128 * leader_bytes as u128 / queued_bytes.max(1) as u128;
+    usize::try_from(share).unwrap_or(usize::MAX).min(MAX_REQUEST_BYTES)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn window_kib(records: impl IntoIterator<Item = (Option<i32>, usize)>) -> usize {
+    /// Returns the window in KiB for 8,192 records of 1 KiB.
+    fn window_kib(partition_of: impl Fn(i32) -> Option<i32>) -> usize {
         let mut distribution = Distribution::default();
-        records.into_iter().for_each(|(partition, bytes)| distribution.add(partition, bytes));
+        (0..8192).for_each(|number| distribution.add(partition_of(number), 1 << 10));
         distribution.window() >> 10
     }
 
     #[test]
-    fn window_follows_the_spread_over_partitions() {
-        assert_eq!(window_kib([]), 512);
-        assert_eq!(window_kib([(None, 1000); 12]), 512);
-        assert_eq!(window_kib((0..12).map(|partition| (Some(partition), 1000))), 12 * 512);
-        assert_eq!(window_kib([(Some(0), 2000), (Some(1), 1000), (None, 1000)]), 2 * 512);
+    fn interleaved_partitions_widen_the_window() {
+        assert_eq!(window_kib(|number| Some(number % 12)), 12 * 512);
+        assert_eq!(window_kib(|number| Some(number % 100)), 8192);
+    }
+
+    #[test]
+    fn keyless_or_grouped_input_keeps_the_window_small() {
+        assert_eq!(window_kib(|_| None), 512);
+        assert!(window_kib(|number| Some(number / 700)) <= 700);
     }
 
     #[test]

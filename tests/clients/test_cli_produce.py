@@ -122,8 +122,16 @@ def test_leaders_share_a_small_first_round(three, tmp_path, partitions, size):
     assert len(sizes) == (3 if size < FIRST_ROUND_BYTES else 1)
 
 
-@pytest.mark.parametrize(("key", "size", "full_requests"), [("", 400, 1), ("", 300_000, 1), ("{}:", 400, 3)])
-def test_only_keys_give_each_leader_a_full_request(three, tmp_path, key, size, full_requests):
+@pytest.mark.parametrize(
+    ("key", "size", "expected_bytes"),
+    [
+        pytest.param("", 400, MAX_REQUEST_BYTES, id="keyless"),
+        pytest.param("", 300_000, MAX_REQUEST_BYTES, id="large-records"),
+        pytest.param("", 900_000, 2 * 900_000, id="two-oversized-records"),
+        pytest.param("{}:", 400, 3 * MAX_REQUEST_BYTES, id="keyed"),
+    ],
+)
+def test_size_of_concurrent_requests_follows_the_input(three, tmp_path, key, size, expected_bytes):
     Commands(three)("topics create t -p 3 -r 1")
     file = tmp_path / "input"
     file.write_text("".join(f"{key.format(number)}{'x' * size}\n" for number in range(6_000_000 // size)))
@@ -140,7 +148,7 @@ def test_only_keys_give_each_leader_a_full_request(three, tmp_path, key, size, f
     # The first round is small, and has a single request if the records are large.
     first_requests = 3 if size < FIRST_ROUND_BYTES else 1
     second_round = sum(sorted(size for of_leader in sizes.values() for size in of_leader)[first_requests:])
-    assert 0.8 < second_round / (full_requests * MAX_REQUEST_BYTES) < 1.2
+    assert 0.8 < second_round / expected_bytes < 1.2
 
 
 def test_slow_first_round_limits_the_second(own_broker, tmp_path):

@@ -129,6 +129,7 @@ pub struct Writer {
     throttled_until: Option<Instant>,
     buffer: Vec<NewRecord>,
     bytes: usize,
+    /// How the buffered records spread over the partitions.
     distribution: Distribution,
     /// The round-robin counter that selects the partition for records without a key. It advances with each
     /// send, and after every [`TURN_BYTES`] in the buffer.
@@ -239,9 +240,9 @@ impl Writer {
         }
         let timestamp = Some(record.timestamp.unwrap_or_else(now));
         self.buffer.push(NewRecord { partition: Some(partition), timestamp, ..record.clone() });
-        let (length, is_placed) =
-            (max_record_bytes(record), record.partition.is_some() || record.key.is_some());
-        self.distribution.add(is_placed.then_some(partition), length);
+        let length = max_record_bytes(record);
+        let has_fixed_partition = record.partition.is_some() || record.key.is_some();
+        self.distribution.add(has_fixed_partition.then_some(partition), length);
         let bytes = self.bytes + length;
         self.turn = self.turn.wrapping_add(usize::from(bytes / TURN_BYTES > self.bytes / TURN_BYTES));
         self.bytes = bytes;
@@ -435,7 +436,7 @@ impl Writer {
         (self.round_bytes / shares).max(MIN_SHARE_BYTES)
     }
 
-    /// Returns the size limit for the requests to each leader. There are none unless the link may be slow.
+    /// Returns the size limit for the requests to each leader. The map is empty without [`Options::slow_start`].
     fn request_limits(&self, queues: &Queues<'_>, window: usize) -> BTreeMap<Option<i32>, usize> {
         let mut queued = BTreeMap::<_, usize>::new();
         for batch in queues.values().flatten().filter(|_| self.options.slow_start) {
@@ -477,8 +478,8 @@ impl Writer {
         let (mut round, mut malformed) = (Round::new(), Vec::new());
         for (partition, queue) in queues.iter_mut() {
             let leader = self.leader_of(*partition);
-            // A single record can exceed a leader's part of the window, so some leaders may have to wait. Two may
-            // always be served, because the largest records would otherwise take a round trip each.
+            // A single record can exceed a leader's part of the window, so some leaders may have to wait. A round
+            // may always include two leaders, because the largest records would otherwise take a round trip each.
             let is_full = self.options.slow_start && waiting >= window && round.len() >= 2;
             if is_full && !round.contains_key(&leader) {
                 continue;

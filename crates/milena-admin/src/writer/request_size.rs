@@ -29,8 +29,10 @@ impl Distribution {
 
     /// Returns the number of bytes that the waiting requests may have together, which is the mean size of a span.
     pub(super) fn window(&self) -> usize {
-        let mean = self.ended_bytes.checked_div(self.ended_spans);
-        mean.unwrap_or_else(|| self.current.values().sum()).max(MAX_REQUEST_BYTES)
+        // The current span is incomplete, so it may raise the mean but must not lower it.
+        let mean_of_ended = self.ended_bytes / self.ended_spans.max(1);
+        let mean_of_all = (self.ended_bytes + self.current.values().sum::<usize>()) / (self.ended_spans + 1);
+        mean_of_ended.max(mean_of_all).max(MAX_REQUEST_BYTES)
     }
 }
 
@@ -55,6 +57,11 @@ mod tests {
     fn interleaved_partitions_widen_the_window() {
         assert_eq!(window_kib(|number| Some(number % 12)), 12 * 512);
         assert_eq!(window_kib(|number| Some(number % 100)), 8192);
+    }
+
+    #[test]
+    fn short_first_span_does_not_decide_the_window() {
+        assert_eq!(window_kib(|number| Some(if number < 600 { 0 } else { number % 100 })), 4096);
     }
 
     #[test]

@@ -134,21 +134,20 @@ def test_leaders_share_a_small_first_round(three, tmp_path, partitions, size):
 def test_size_of_concurrent_requests_follows_the_input(three, tmp_path, key, size, expected_bytes):
     Commands(three)("topics create t -p 3 -r 1")
     file = tmp_path / "input"
-    file.write_text("".join(f"{key.format(number)}{'x' * size}\n" for number in range(6_000_000 // size)))
-    sizes, options = {}, ("-K", ":") if key else ()
-
-    def reject_second(relay, request):
-        """Ends the command after the first round in which a leader gets its second request."""
-        of_leader = sizes.setdefault(relay.server.port, [])
-        of_leader.append(len(request))
-        return [relay.forward(request) if len(of_leader) == 1 else rejection(request, TOPIC_AUTHORIZATION_FAILED, 3)]
-
-    with proxied(three, reject_second) as bootstrap:
-        milena("-b", bootstrap, *FAST_LINK, "produce", "t", "--leader-only", *options, file, check=False)
+    file.write_text("".join(f"{key.format(number)}{'x' * size}\n" for number in range(2_000_000 // size * 3)))
+    requests, options = [], ("-K", ":") if key else ()
     # The first round is small, and has a single request if the records are large.
     first_requests = 3 if size < FIRST_ROUND_BYTES else 1
-    second_round = sum(sorted(size for of_leader in sizes.values() for size in of_leader)[first_requests:])
-    assert 0.8 < second_round / expected_bytes < 1.2
+
+    def reject_second_round(relay, request):
+        requests.append((relay.server.port, len(request)))
+        is_first_round = len(requests) <= first_requests
+        return [relay.forward(request) if is_first_round else rejection(request, TOPIC_AUTHORIZATION_FAILED, 3)]
+
+    with proxied(three, reject_second_round) as bootstrap:
+        milena("-b", bootstrap, *FAST_LINK, "produce", "t", "--leader-only", *options, file, check=False)
+    assert 0.8 < sum(length for _, length in requests[first_requests:]) / expected_bytes < 1.2
+    assert len({leader for leader, _ in requests}) == 3, "the leaders take turns"
 
 
 def test_slow_first_round_limits_the_second(own_broker, tmp_path):

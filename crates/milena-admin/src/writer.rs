@@ -5,6 +5,7 @@ mod partitioner;
 mod request_size;
 
 use std::{
+    cmp::Reverse,
     collections::{BTreeMap, BTreeSet, VecDeque},
     time::{Duration, Instant, SystemTime},
 };
@@ -476,7 +477,11 @@ impl Writer {
         let limits = self.request_limits(queues, window);
         let (share, mut sent, mut waiting) = (self.share_of_round(queues), 0, 0);
         let (mut round, mut malformed) = (Round::new(), Vec::new());
-        for (partition, queue) in queues.iter_mut() {
+        // The longest queues go first, so that no leader is left to receive its records alone at the end.
+        let mut longest_first: Vec<_> = queues.iter_mut().collect();
+        longest_first
+            .sort_by_cached_key(|(_, queue)| Reverse(queue.iter().map(|it| it.max_bytes).sum::<usize>()));
+        for (partition, queue) in longest_first {
             let leader = self.leader_of(*partition);
             // A single record can exceed a leader's part of the window, so some leaders may have to wait. A round
             // may always include two leaders, because the largest records would otherwise take a round trip each.

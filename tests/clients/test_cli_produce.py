@@ -4,6 +4,7 @@ import base64
 import contextlib
 import json
 import os
+import re
 import socket
 import socketserver
 import struct
@@ -148,6 +149,13 @@ def test_size_of_concurrent_requests_follows_the_input(three, tmp_path, key, siz
         milena("-b", bootstrap, *FAST_LINK, "produce", "t", "--leader-only", *options, file, check=False)
     assert 0.8 < sum(length for _, length in requests[first_requests:]) / expected_bytes < 1.2
     assert len({leader for leader, _ in requests}) == 3, "the leaders take turns"
+
+
+def test_results_are_in_partition_order(own_broker, tmp_path):
+    cli, file = Commands(own_broker), tmp_path / "input"
+    cli("topics create t -p 3")
+    file.write_text("".join(json.dumps({"partition": number, "value": "x" * 10**number}) + "\n" for number in range(3)))
+    assert re.findall(r'"partition": *(\d)', cli("produce t --json -o json", file).stdout) == ["0", "1", "2"]
 
 
 def test_slow_first_round_limits_the_second(own_broker, tmp_path):

@@ -529,6 +529,8 @@ impl Writer {
             self.throttled_until = self.throttled_until.max(throttled_until);
         }
         self.resize_round(&outcomes, start.elapsed());
+        // The order of results, and which error is reported, must not depend on the lengths of the queues.
+        outcomes.sort_by_key(|(batch, _)| (self.leader_of(batch.partition), batch.partition));
         outcomes.extend(malformed);
         outcomes
     }

@@ -151,7 +151,7 @@ def test_size_of_concurrent_requests_follows_the_input(three, tmp_path, key, siz
     assert len({leader for leader, _ in requests}) == 3, "the leaders take turns"
 
 
-def test_results_are_in_partition_order(own_broker, tmp_path):
+def test_results_of_one_request_are_in_partition_order(own_broker, tmp_path):
     cli, file = Commands(own_broker), tmp_path / "input"
     cli("topics create t -p 3")
     file.write_text("".join(json.dumps({"partition": number, "value": "x" * 10**number}) + "\n" for number in range(3)))

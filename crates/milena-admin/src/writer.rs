@@ -529,7 +529,7 @@ impl Writer {
             self.throttled_until = self.throttled_until.max(throttled_until);
         }
         self.resize_round(&outcomes, start.elapsed());
-        // The order of results, and which error is reported, must not depend on the lengths of the queues.
+        // Callers report the first error of a round, so undo the order by queue length. Batches keep their order.
         outcomes.sort_by_key(|(batch, _)| (self.leader_of(batch.partition), batch.partition));
         outcomes.extend(malformed);
         outcomes

@@ -19,6 +19,7 @@ mod secrets;
 mod settings;
 mod strimzi;
 mod tree;
+mod weaker_defaults;
 mod write;
 
 use std::fmt;

@@ -7,17 +7,17 @@ use milena_crds::configs::{
 };
 use serde_json::{Map, Value};
 
-use crate::tree::Field;
+use crate::{tree::Field, weaker_defaults};
 
 /// The lookup and validation functions for one kind of config.
 #[derive(Clone, Copy)]
-pub(crate) struct Table {
+struct Table {
     find: fn(&str) -> Option<&'static Setting>,
     check: fn(&str, &str) -> Result<(), SettingError>,
 }
 
-pub(crate) const BROKERS: Table = Table { find: broker_setting, check: check_broker };
-pub(crate) const TOPICS: Table = Table { find: topic_setting, check: check_topic };
+const BROKERS: Table = Table { find: broker_setting, check: check_broker };
+const TOPICS: Table = Table { find: topic_setting, check: check_topic };
 
 /// Config keys of older Kafka versions, and their replacements.
 const RENAMED: &[(&str, &[&str])] = &[
@@ -53,10 +53,27 @@ const LEFT_OUT: &[(&str, &str)] = &[
     ("confluent.", "specific to Confluent Platform"),
 ];
 
-/// Builds `spec.config` from the entries that can be converted.
-pub(crate) fn convert(fields: Vec<(&str, Field<'_>)>, table: Table) -> Value {
+/// Builds `spec.config` of a KafkaCluster with `brokers` brokers.
+pub(crate) fn convert_broker_config(fields: &[(&str, Field<'_>)], brokers: u64) -> Value {
+    let mut config = convert(fields, BROKERS);
+    for (key, why) in weaker_defaults::find(&config, brokers) {
+        config.remove(key);
+        for (_, field) in fields.iter().filter(|(name, _)| *name == key) {
+            field.leave_out(why);
+        }
+    }
+    config.into()
+}
+
+/// Builds `spec.config` of a KafkaTopic.
+pub(crate) fn convert_topic_config(fields: &[(&str, Field<'_>)]) -> Value {
+    convert(fields, TOPICS).into()
+}
+
+/// Returns the entries that can be converted.
+fn convert(fields: &[(&str, Field<'_>)], table: Table) -> Map<String, Value> {
     let mut config = Map::new();
-    for (name, field) in &fields {
+    for (name, field) in fields {
         let Some(value) = field.setting() else { continue };
         let renamed = RENAMED.iter().find(|(old, _)| old == name).map(|(_, new)| *new);
         for name in renamed.unwrap_or(std::slice::from_ref(name)) {
@@ -78,7 +95,7 @@ pub(crate) fn convert(fields: Vec<(&str, Field<'_>)>, table: Table) -> Value {
         let field = fields.iter().find(|(name, _)| *name == "max.compaction.lag.ms");
         field.inspect(|(_, field)| field.leave_out("must not be less than min.compaction.lag.ms"));
     }
-    config.into()
+    config
 }
 
 fn checked(name: &str, value: &str, table: Table) -> Result<Value, String> {

@@ -45,13 +45,13 @@ pub(crate) fn convert<'a>(conversion: &mut Conversion<'a>, files: &[Field<'a>]) 
     let source = source(conversion, file, &served, authorization.is_some());
     let users = users(conversion, &served, &cluster);
     let listeners = convert_listeners(served, file);
-    let rest = file.entries().into_iter().filter(|(_, field)| !field.is_taken()).collect();
+    let rest: Vec<_> = file.entries().into_iter().filter(|(_, field)| !field.is_taken()).collect();
     let spec = json!({
         "brokers": brokers,
         "storage": compact(json!({ "size": GUESSED_SIZE, "volumes": (volumes > 1).then_some(volumes) })),
         "listeners": listeners,
         "authorization": authorization,
-        "config": settings::convert(rest, settings::BROKERS),
+        "config": settings::convert_broker_config(&rest, brokers as u64),
     });
     for (name, field) in others.iter().flat_map(|other| other.entries()) {
         if field.text() != file.get(name).peek() && !["broker.id", "node.id"].contains(&name) {

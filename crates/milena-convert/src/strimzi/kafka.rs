@@ -31,7 +31,8 @@ pub(crate) fn convert<'a>(
     let templates = templates.map(|parent| parent.get("template")).collect();
     let served = Context { kafka, cluster, templates, secrets: &mut conversion.secrets }.listeners(all);
     set(Some(&mut spec), "listeners", listeners::convert(&served, all.or(kafka.field)).into());
-    set(Some(&mut spec), "config", settings::convert(own.get("config").entries(), settings::BROKERS));
+    let brokers = count_brokers(&spec);
+    set(Some(&mut spec), "config", settings::convert_broker_config(&own.get("config").entries(), brokers));
     let super_users = super_users(own.get("authorization"));
     if let Some(names) = &super_users {
         set(Some(&mut spec), "authorization", compact(json!({ "type": "simple", "superUsers": names })));
@@ -56,6 +57,12 @@ pub(crate) fn convert<'a>(
     conversion.objects.push(kafka.with_metadata(cluster.object("KafkaCluster", &cluster.name, spec)));
     let source = source(conversion, kafka, &served, users, super_users.as_deref());
     conversion.add_mirror(kafka.name, cluster, source, Vec::new());
+}
+
+/// Returns the number of brokers in a KafkaCluster's spec, including those of its pools.
+fn count_brokers(spec: &Value) -> u64 {
+    let pools = spec.get("pools").and_then(Value::as_array).into_iter().flatten();
+    pools.chain([spec]).filter_map(|group| group.get("brokers")?.as_u64()).fold(0, u64::saturating_add)
 }
 
 /// Returns the super users, or `None` if authorization is disabled.

@@ -38,7 +38,7 @@ pub(crate) fn convert(topic: &Object<'_>, cluster: &Target<'_>) -> Option<Value>
         "topicName": Some(name).filter(|name| *name != own),
         "partitions": spec.get("partitions").number(1..=MAX_PARTITIONS.into()),
         "replicas": spec.get("replicas").number(1..=i64::try_from(MAX_REPLICAS).unwrap_or(1)),
-        "config": settings::convert(spec.get("config").entries(), settings::TOPICS),
+        "config": settings::convert_topic_config(&spec.get("config").entries()),
     });
     Some(topic.with_metadata(cluster.object("KafkaTopic", &own, spec)))
 }

@@ -5,6 +5,7 @@
 mod corrupted;
 mod encodings;
 mod safety;
+mod weaker_defaults;
 
 use std::{fs, path::PathBuf, process::Command};
 

@@ -22,6 +22,17 @@ def test_settings_have_units_and_changed_ones_come_first(person: Person, page: P
     expect(rows.first.get_by_role("button")).to_be_focused()
 
 
+def test_milenas_own_topic_config_can_be_edited(person: Person, page: Page, standalone: Site) -> None:
+    standalone.milena("topics", "create", "orders", "--set", "milena.acks.mode=kafka")
+    person.open(standalone.url("#/topics/orders/settings"))
+    row = page.locator("main tbody tr").first
+    expect(row).to_contain_text("milena.acks.modekafka")
+    person.use("button", "Edit")
+    person.type("Value", "durable")
+    person.use("button", "Update config")
+    expect(row).to_contain_text("milena.acks.modedurable")
+
+
 def test_connected_clients_are_listed(person: Person, page: Page, standalone: Site) -> None:
     producer = Producer({"bootstrap.servers": standalone.broker.bootstrap, "client.id": SCRIPT})
     producer.produce("orders", "v")

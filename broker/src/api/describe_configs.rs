@@ -233,6 +233,9 @@ pub(crate) fn check_broker_name(call: &Call, name: &str) -> Result<(), Refusal> 
 
 /// Describes the config of a topic whose topic-level overrides are `own`. Config keys that are specific to
 /// Milena are listed only if they are set, except that a broker with a bucket always lists the transport.
+///
+/// The keys that Apache Kafka lacks are marked as read-only, although clients can alter them. MirrorMaker 2 skips
+/// read-only keys. It would otherwise send them to Apache Kafka, which rejects all configs of the topic.
 pub(crate) fn topic_settings(
     node: &Node,
     own: &Config,
@@ -256,7 +259,7 @@ pub(crate) fn topic_settings(
             };
             let own = Layer { source: Source::Topic, config: own };
             let synonyms = with_defaults(configs::synonyms(setting, own, &layers), &broker.values);
-            result(setting, Some(&value), synonyms).with_read_only(false)
+            result(setting, Some(&value), synonyms).with_read_only(setting.is_internal)
         })
         .collect()
 }

@@ -20,6 +20,16 @@ use serde::{Serialize, de::DeserializeOwned};
 
 use crate::{Cluster, Error, Resource, Result};
 
+/// Topic configs that Milena describes as read-only only so that MirrorMaker 2 does not copy them.
+const ALTERABLE_TOPIC_CONFIGS: [&str; 6] = [
+    "confluent.key.schema.validation",
+    "confluent.key.subject.name.strategy",
+    "confluent.value.schema.validation",
+    "confluent.value.subject.name.strategy",
+    "milena.acks.mode",
+    "milena.replication.transport",
+];
+
 /// A resource that has configs.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ConfigResource {
@@ -121,7 +131,9 @@ impl Setting {
         !matches!(self.source, Source::Default | Source::Unknown)
     }
 
-    fn new(setting: DescribeConfigsResourceResult) -> Setting {
+    fn new(resource: &ConfigResource, setting: DescribeConfigsResourceResult) -> Setting {
+        let is_alterable = matches!(resource, ConfigResource::Topic(_))
+            && ALTERABLE_TOPIC_CONFIGS.contains(&setting.name.as_str());
         let default = |synonym: &&DescribeConfigsSynonym| Source::new(synonym.source) == Source::Default;
         let default = setting.synonyms.iter().find(default).and_then(|synonym| synonym.value.as_deref());
         let value = setting.value.as_deref().map(ToOwned::to_owned);
@@ -132,7 +144,7 @@ impl Setting {
             value,
             source,
             secret: setting.is_sensitive,
-            read_only: setting.read_only,
+            read_only: setting.read_only && !is_alterable,
             documentation: setting.documentation.as_deref().map(ToOwned::to_owned),
         }
     }
@@ -195,7 +207,8 @@ impl Cluster {
                 Err(error) if error.is_unknown_topic() => return Err(missing()),
                 checked => checked?,
             }
-            let mut settings: Vec<_> = result.configs.into_iter().map(Setting::new).collect();
+            let mut settings: Vec<_> =
+                result.configs.into_iter().map(|config| Setting::new(resource, config)).collect();
             settings.sort_unstable_by(|one, other| one.name.cmp(&other.name));
             found.insert(resource.clone(), settings);
         }

@@ -197,6 +197,7 @@ reasons! {
         TopicsCutOver => "The patterns match topics that were already cut over.",
         SettingsHidden RightsHidden => "The mirror may not read topic configs or ACLs.",
         SettingsLeftOut RightsLeftOut => "Some configs, ACLs or quotas cannot be copied.",
+        WeakerDefaultsLeftOut => "Topics use this cluster's `min.insync.replicas` or `unclean.leader.election.enable`, because the source's default is less durable. This needs no action.",
         MembersAtSource => "Groups have members that are connected directly to the source.",
         GroupsNotFollowing => "The source rejects group or transaction requests, or a group's type differs between the clusters.",
         RequestsRefused => "The mirror's principal lacks a permission that an application needs.",

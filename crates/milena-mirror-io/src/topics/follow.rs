@@ -12,7 +12,7 @@ use kafka_protocol::ResponseError;
 use milena_admin::{Cluster, Error, Result};
 use milena_config::MinInSync;
 use milena_control::{
-    ConfigChanges, Mirrored, NewTopic, Refusal,
+    Mirrored, NewTopic, Refusal,
     cluster::{ClusterImage, Topic},
 };
 use milena_crds::{
@@ -25,7 +25,7 @@ use milena_mirror::topics::{
     Difference, Listing, SourceTopic, belongs_to, blocking_trouble,
     claims::check_topic,
     compare,
-    configs::{Defaults, SourceConfigs, fallback_config},
+    configs::{ConfigDifference, Defaults, SourceConfigs, fallback_config},
     deletions::{DeletionGuard, Deletions, Review, SourceTopicState, source_topic_state},
     first_few, free_id, outdated_plan, selects_topic, skipped_after_cutover, warning_trouble,
 };
@@ -69,6 +69,8 @@ pub(crate) struct Follower {
     settings: Rotation,
     /// For each topic, the configs that cannot be mirrored, or the error from reading its configs.
     unmirrored_configs: BTreeMap<Arc<str>, std::result::Result<Vec<String>, Error>>,
+    /// For each topic, the source's defaults that are left out because this cluster's are more durable.
+    weaker_defaults: BTreeMap<Arc<str>, Vec<String>>,
     acls: AclSync,
 }
 
@@ -137,6 +139,7 @@ impl Follower {
             comparison_errors: BTreeMap::new(),
             settings: Rotation::default(),
             unmirrored_configs: BTreeMap::new(),
+            weaker_defaults: BTreeMap::new(),
             acls: AclSync::default(),
         }
     }
@@ -327,6 +330,7 @@ impl Follower {
                 && selects_topic(pass.plan, &topic.name)
                 && pass.listing.origin_of(topic).is_some()
         };
+        let was_logged = !self.weaker_defaults.is_empty();
         let next = self.settings.next(pass.plan.phase, image, &is_followed);
         let mut jobs = Vec::new();
         for some in next.chunks(TOPICS_PER_REQUEST) {
@@ -344,13 +348,16 @@ impl Follower {
                     None => continue,
                 };
                 let found = theirs.map(|theirs| config_changes(pass.node, topic, &theirs));
-                if let Some((changes, _)) = found.as_ref().ok().filter(|(changes, _)| !changes.is_empty()) {
-                    let altered = pass.node.control.alter_topic(&topic.name, changes.clone());
-                    jobs.push(async move {
-                        altered.await.err().map(|refusal| cannot_mirror_issue(&topic.name, &refusal))
-                    });
+                if let Ok(found) = &found {
+                    self.weaker_defaults.insert(topic.name.clone(), found.weaker_defaults.clone());
+                    if !found.changes.is_empty() {
+                        let altered = pass.node.control.alter_topic(&topic.name, found.changes.clone());
+                        jobs.push(async move {
+                            altered.await.err().map(|refusal| cannot_mirror_issue(&topic.name, &refusal))
+                        });
+                    }
                 }
-                self.unmirrored_configs.insert(topic.name.clone(), found.map(|(_, lacking)| lacking));
+                self.unmirrored_configs.insert(topic.name.clone(), found.map(|found| found.unsupported));
             }
         }
         let mut troubles: Vec<MirrorIssue> = run_concurrently(jobs).await.into_iter().flatten().collect();
@@ -377,6 +384,16 @@ impl Follower {
                 warning_trouble(Reason::SettingsHidden.as_str(), message)
             }
         }));
+        self.weaker_defaults.retain(|name, left_out| {
+            !left_out.is_empty() && image.topic(name).is_some_and(|topic| is_followed(topic))
+        });
+        if let Some(issue) = weaker_defaults_issue(&self.weaker_defaults) {
+            // The condition ends at the cutover, so leave a lasting record too.
+            if !was_logged {
+                info!(mirror = pass.plan.name, "{}", issue.message);
+            }
+            troubles.push(issue);
+        }
         Ok(troubles)
     }
 }
@@ -443,7 +460,7 @@ impl ComparisonContext<'_> {
         let replicas = topics::replicas_of_copy(self.node, there.replicas);
         let config = theirs.map_or_else(fallback_config, |theirs| {
             let usual = topics::default_replicas(&self.node.config(), &view, name);
-            let (changes, _) = changes_for(self.node, &Config::new(), replicas.unwrap_or(usual), theirs);
+            let changes = changes_for(self.node, &Config::new(), replicas.unwrap_or(usual), theirs).changes;
             changes.into_iter().filter_map(|(name, value)| Some((name, value?.into()))).collect()
         });
         Ok(NewTopic {
@@ -501,28 +518,33 @@ impl ComparisonContext<'_> {
     }
 }
 
-/// Returns the changes that give a local topic the source's configs, and the configs that cannot be mirrored.
-pub(crate) fn config_changes(
-    node: &Node,
-    topic: &Topic,
-    theirs: &SourceConfigs,
-) -> (ConfigChanges, Vec<String>) {
+/// Compares a local topic's configs with the source's.
+pub(crate) fn config_changes(node: &Node, topic: &Topic, theirs: &SourceConfigs) -> ConfigDifference {
     let replicas = topic.partitions.iter().flatten().map(|state| state.target().len()).min();
     changes_for(node, &topic.config, replicas.unwrap_or(1), theirs)
 }
 
-fn changes_for(
-    node: &Node,
-    ours: &Config,
-    replicas: usize,
-    theirs: &SourceConfigs,
-) -> (ConfigChanges, Vec<String>) {
+fn changes_for(node: &Node, ours: &Config, replicas: usize, theirs: &SourceConfigs) -> ConfigDifference {
     let config = node.config();
     let min_in_sync = match MinInSync::resolve(&config, &Config::new()) {
         MinInSync::Set(count) => count,
         MinInSync::Default(count) => count.min(replicas.saturating_sub(1)).max(1),
     };
     theirs.changes_here(ours, Defaults { brokers: config.values.all(), min_in_sync, replicas })
+}
+
+fn weaker_defaults_issue(by_topic: &BTreeMap<Arc<str>, Vec<String>>) -> Option<MirrorIssue> {
+    if by_topic.is_empty() {
+        return None;
+    }
+    let configs: BTreeSet<&String> = by_topic.values().flatten().collect();
+    let message = format!(
+        "these broker defaults of the source are weaker than this cluster's, and are left out: {}. This affects \
+         the topics {}. If a topic needs such a value, set it on the topic at the source",
+        first_few(configs),
+        first_few(by_topic.keys())
+    );
+    Some(warning_trouble(Reason::WeakerDefaultsLeftOut.as_str(), message))
 }
 
 fn cannot_mirror_issue(name: &str, refusal: &Refusal) -> MirrorIssue {

@@ -321,10 +321,11 @@ impl TopicProxy {
             theirs = requests::configs_of(&self.source, &self.name).await.map_err(client_error)?;
             if let Some(topic) = self.node().view().image.topic(&self.name).filter(|_| theirs.shows(&changes))
             {
-                match config_changes(self.node(), topic, &theirs) {
-                    (left, _) if left.is_empty() => return Ok(changes),
-                    (left, _) => self.node().control.alter_topic(&self.name, left).await?,
+                let left = config_changes(self.node(), topic, &theirs).changes;
+                if left.is_empty() {
+                    return Ok(changes);
                 }
+                self.node().control.alter_topic(&self.name, left).await?;
             }
             sleep(POLL_INTERVAL).await;
         }

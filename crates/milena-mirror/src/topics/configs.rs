@@ -1,11 +1,11 @@
 //! Computes the configs of a mirrored topic from its effective configs at the source, including broker
-//! defaults.
+//! defaults that are not less durable than this cluster's.
 
 use std::collections::BTreeMap;
 
 use kafka_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use milena_control::ConfigChanges;
-use milena_crds::configs::{Config, Setting, effective, topic_setting};
+use milena_crds::configs::{Config, Setting, effective, retention::UNCLEAN_ELECTION, topic_setting};
 
 const MIN_IN_SYNC: &str = "min.insync.replicas";
 /// The DescribeConfigs config source of a topic-level override.
@@ -36,6 +36,34 @@ pub struct Defaults<'a> {
     pub min_in_sync: usize,
     /// The topic's replication factor.
     pub replicas: usize,
+}
+
+/// How a local topic's configs differ from the source's.
+#[derive(Clone, Debug, Default)]
+pub struct ConfigDifference {
+    /// The changes that give the local topic the source's configs.
+    pub changes: ConfigChanges,
+    /// The configs that cannot be mirrored, as `key=value`.
+    pub unsupported: Vec<String>,
+    /// The source's broker defaults that are left out because this cluster's are more durable, as `key=value`.
+    pub weaker_defaults: Vec<String>,
+}
+
+impl Defaults<'_> {
+    /// Returns whether the source's default `theirs` is less durable than this cluster's default `ours`, which
+    /// should then apply instead.
+    fn is_weaker(&self, name: &str, theirs: &str, ours: &str) -> bool {
+        let is_on = |value: &str| value.trim().eq_ignore_ascii_case("true");
+        match name {
+            // A minimum that requires all replicas would block writes whenever a broker is drained.
+            MIN_IN_SYNC => {
+                self.min_in_sync < self.replicas
+                    && theirs.parse().is_ok_and(|it: usize| it < self.min_in_sync)
+            }
+            UNCLEAN_ELECTION => is_on(theirs) && !is_on(ours),
+            _ => false,
+        }
+    }
 }
 
 /// Returns whether a config refers to the brokers, storage or schema registry of one cluster, and so is
@@ -89,11 +117,11 @@ impl SourceConfigs {
             .chain(bounds.filter_map(move |it| Some((it, old?))))
     }
 
-    /// Returns the changes that give the local topic the source's effective configs, and the configs that
-    /// cannot be mirrored.
+    /// Compares the source's effective configs with the local topic's overrides (`ours`).
     #[must_use]
-    pub fn changes_here(&self, ours: &Config, defaults: Defaults<'_>) -> (ConfigChanges, Vec<String>) {
-        let (mut changes, mut lacking, nothing) = (ConfigChanges::new(), Vec::new(), Config::new());
+    pub fn changes_here(&self, ours: &Config, defaults: Defaults<'_>) -> ConfigDifference {
+        let mut difference = ConfigDifference::default();
+        let nothing = Config::new();
         for (name, SourceConfig { value, is_own }) in self.renamed() {
             let known = topic_setting(name).filter(|_| !is_cluster_specific(name));
             let Some(row) = known.filter(|row| row.check(value).is_ok()) else {
@@ -102,7 +130,7 @@ impl SourceConfigs {
                 // keys and no user set them.
                 let is_set_here = ours.get(name).is_some_and(|here| here.as_str() == value.as_str());
                 if (*is_own || known.is_some()) && !is_set_here && !name.ends_with(".throttled.replicas") {
-                    lacking.push(format!("{name}={value}"));
+                    difference.unsupported.push(format!("{name}={value}"));
                 }
                 continue;
             };
@@ -113,12 +141,21 @@ impl SourceConfigs {
                 }
                 _ => (row.kind.canonical(value), effective(row, &nothing, defaults.brokers).into_owned()),
             };
-            let wanted = (*is_own || !row.kind.same(&value, &inherited)).then_some(value);
-            if !is_same(row, ours.get(name).map(|value| value.as_str()), wanted.as_deref()) {
-                changes.insert(name.to_owned(), wanted);
+            let current = ours.get(name).map(|value| value.as_str());
+            // A topic that already has the source's value keeps it, so that its behavior does not change.
+            let is_left_out = !*is_own
+                && defaults.is_weaker(name, &value, &inherited)
+                && !is_same(row, current, Some(&value));
+            if is_left_out {
+                difference.weaker_defaults.push(format!("{name}={value}"));
+            }
+            let needs_override = *is_own || !(is_left_out || row.kind.same(&value, &inherited));
+            let wanted = needs_override.then_some(value);
+            if !is_same(row, current, wanted.as_deref()) {
+                difference.changes.insert(name.to_owned(), wanted);
             }
         }
-        (changes, lacking)
+        difference
     }
 
     /// Returns the config changes that make the source's topic match the local topic's overrides (`ours`).

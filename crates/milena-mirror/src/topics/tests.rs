@@ -25,7 +25,7 @@ use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
 use super::{
     acls::{SourceQuotas, shared_quota_changes, user_changes},
     claims::{Comparison, LogEnds, check_claim, check_topic},
-    configs::{Defaults, SourceConfig, SourceConfigs},
+    configs::{ConfigDifference, Defaults, SourceConfig, SourceConfigs},
     deletions::{DeletionGuard, Deletions, Review, SourceTopicState, source_topic_state},
     *,
 };
@@ -275,7 +275,7 @@ fn effective_source_configs_are_mirrored() {
         theirs.map(|(name, value, is_own)| (name.into(), SourceConfig { value: value.into(), is_own }));
     let (theirs, brokers) = (SourceConfigs(theirs.into()), config(&[("log.retention.hours", "1")]));
     let ours = config(&[("segment.ms", "1"), ("preallocate", "true")]);
-    let (changes, lacking) =
+    let ConfigDifference { changes, unsupported, .. } =
         theirs.changes_here(&ours, Defaults { brokers: &brokers, min_in_sync: 1, replicas: 2 });
     let wanted = [
         ("cleanup.policy", Some("delete")),
@@ -287,11 +287,65 @@ fn effective_source_configs_are_mirrored() {
     ];
     assert_eq!(changes.iter().map(|(name, value)| (&**name, value.as_deref())).collect::<Vec<_>>(), wanted);
     assert_eq!(
-        lacking,
+        unsupported,
         ["confluent.placement=x", "confluent.value.schema.validation=true", "segment.bytes=100"]
     );
     let back = [("cleanup.policy".to_owned(), None), ("segment.ms".to_owned(), Some("1".to_owned()))];
     assert_eq!(theirs.changes_there(&ours), back.into());
+}
+
+/// Mirrors one config of the source to a topic with the override `current`. Returns the resulting override, and
+/// whether the config is reported as a weaker default.
+fn mirror_config(
+    (name, value): (&str, &str),
+    is_own: bool,
+    current: Option<&str>,
+    defaults: Defaults<'_>,
+) -> (Option<String>, bool) {
+    let theirs = SourceConfigs([(name.to_owned(), SourceConfig { value: value.to_owned(), is_own })].into());
+    let ours = current.map_or_else(Config::new, |current| config(&[(name, current)]));
+    let mut difference = theirs.changes_here(&ours, defaults);
+    let result = difference.changes.remove(name).unwrap_or(current.map(str::to_owned));
+    (result, difference.weaker_defaults == [format!("{name}={value}")])
+}
+
+#[test]
+fn weaker_source_defaults_are_left_out() {
+    let defaults = Defaults { brokers: &Config::new(), min_in_sync: 2, replicas: 3 };
+    for (entry, other) in
+        [(("min.insync.replicas", "1"), "3"), (("unclean.leader.election.enable", "true"), "false")]
+    {
+        let copied = (Some(entry.1.to_owned()), false);
+        assert_eq!(mirror_config(entry, false, None, defaults), (None, true));
+        assert_eq!(mirror_config(entry, false, Some(other), defaults), (None, true), "override was deleted");
+        assert_eq!(mirror_config(entry, true, None, defaults), copied, "the topic's own value");
+        assert_eq!(
+            mirror_config(entry, false, Some(entry.1), defaults),
+            copied,
+            "an existing mirrored topic"
+        );
+    }
+}
+
+#[test]
+fn stronger_source_defaults_are_mirrored() {
+    let brokers = config(&[("unclean.leader.election.enable", "true")]);
+    let defaults = Defaults { brokers: &brokers, min_in_sync: 2, replicas: 5 };
+    for entry in [("min.insync.replicas", "3"), ("unclean.leader.election.enable", "false")] {
+        assert_eq!(mirror_config(entry, false, None, defaults), (Some(entry.1.to_owned()), false));
+    }
+    for equal in [("min.insync.replicas", "2"), ("unclean.leader.election.enable", "true")] {
+        assert_eq!(mirror_config(equal, false, None, defaults), (None, false));
+    }
+}
+
+#[test]
+fn source_minimum_stays_if_the_local_default_requires_all_replicas() {
+    for (min_in_sync, replicas) in [(2, 1), (2, 2), (3, 2), (3, 3)] {
+        let defaults = Defaults { brokers: &Config::new(), min_in_sync, replicas };
+        let mirrored = mirror_config(("min.insync.replicas", "1"), false, None, defaults);
+        assert_eq!(mirrored, (Some("1".to_owned()), false));
+    }
 }
 
 fn rule(kind: AclResourceType, name: &str, pattern: AclPatternType) -> Binding {

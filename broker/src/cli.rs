@@ -50,6 +50,11 @@ pub struct Cli {
     )]
     pub data_dir: Vec<PathBuf>,
 
+    /// Adopt a data directory of Apache Kafka even if its ACLs are dropped or its topics lack partitions, for
+    /// example to rescue the last disk of a cluster. The missing partitions start empty.
+    #[arg(long, env = "MILENA_FORCE_ADOPTION")]
+    pub force_adoption: bool,
+
     /// Also serve TLS on the next port, for testing. Generates a CA in the data directory; configure clients
     /// to trust its ca.crt.
     #[arg(long, env = "MILENA_TLS")]

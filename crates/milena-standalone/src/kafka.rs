@@ -1,8 +1,12 @@
 //! Adopts data directories that Apache Kafka wrote. Topics keep their ids, configs and leader epochs. Kafka's
 //! own metadata is left untouched, so that Kafka can use the directories again.
 
+mod losses;
 pub mod quorum;
 mod records;
+pub(crate) mod retention;
+#[cfg(test)]
+mod tests;
 
 use std::{
     collections::{BTreeMap, HashSet},
@@ -18,6 +22,7 @@ use milena_storage::{LogDir, LogDirs, TopicPartition};
 use tracing::{info, warn};
 use uuid::Uuid;
 
+pub use losses::find_losses;
 use quorum::{Quorum, QuorumTopic};
 
 /// The topics to adopt from data directories that Apache Kafka wrote.
@@ -28,6 +33,8 @@ pub struct Adoption {
     /// Position reached in Kafka's metadata log, or `None` if the topics were inferred from directories
     /// alone.
     pub position: Option<String>,
+    /// The retention and cleanup defaults that Kafka's metadata log has for this broker.
+    pub(crate) retention: Config,
 }
 
 /// A topic to adopt.
@@ -64,7 +71,7 @@ impl Adoption {
             match quorum::read(&log) {
                 Ok(quorum) => return OnDisk::list(dirs)?.adopt(dirs, quorum, &log, position).map(Some),
                 Err(error) => {
-                    warn!(error, "cannot read Kafka's metadata log; topic configs are unknown")
+                    warn!(error, "cannot read Kafka's metadata log; topic configs and ACLs are unknown")
                 }
             }
         }
@@ -101,7 +108,11 @@ impl OnDisk {
     ) -> Result<Adoption, String> {
         let here: HashSet<Uuid> = self.0.values().filter_map(|(id, _)| *id).collect();
         let me = dirs.opened().first().map(|dir| dir.node_id());
-        let mut adoption = Adoption { topics: Vec::new(), position: Some(position) };
+        let retention = retention::select(&quorum.broker_config(me));
+        let mut adoption = Adoption { topics: Vec::new(), position: Some(position), retention };
+        if !quorum.acls.is_empty() {
+            warn!(acls = quorum.acls.len(), "the ACLs in Kafka's metadata log are not imported");
+        }
         for (id, topic) in quorum.topics {
             // If a log directory is unavailable, it may hold logs of this topic. So also adopt a topic for
             // which no log was found, provided that Kafka's metadata assigns one of its replicas to this
@@ -164,7 +175,7 @@ impl OnDisk {
             "adopting topics from their directories with default configs, because there is no Kafka \
              metadata log (__cluster_metadata-0)"
         );
-        Ok(Adoption { topics: topics.into_values().collect(), position: None })
+        Ok(Adoption { topics: topics.into_values().collect(), ..Adoption::default() })
     }
 }
 

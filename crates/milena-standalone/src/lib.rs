@@ -10,7 +10,7 @@ pub mod kafka;
 pub mod manifest;
 mod startup_config;
 mod store;
-#[cfg(feature = "testing")]
+#[cfg(any(test, feature = "testing"))]
 pub mod testing;
 mod yaml;
 
@@ -173,6 +173,16 @@ impl Standalone {
     pub fn look_for_kafka(&self, dirs: &LogDirs) -> Result<Option<Adoption>, String> {
         let store = self.store.lock();
         Adoption::find(dirs, store.kafka_position(), store.is_fresh())
+    }
+
+    /// Sets the retention and cleanup defaults for an adoption. Call it before [`Standalone::adopt`], so that
+    /// no adopted topic is ever stored without them. `flags` has the `--config` values, and gains an unlimited
+    /// retention if neither Kafka nor the user has set a retention.
+    ///
+    /// # Errors
+    /// An object cannot be written.
+    pub fn adopt_retention(&self, adoption: &Adoption, flags: &mut Config) -> Result<(), FileError> {
+        self.store.lock().adopt_retention(adoption, flags)
     }
 
     /// Creates KafkaTopics for the topics found in Apache Kafka's data directories, and restores the

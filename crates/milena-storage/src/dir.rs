@@ -29,7 +29,7 @@ pub(crate) use partitions::log_directories;
 
 pub use free_space::Space;
 pub use generation::Generation;
-pub use kafka::node_id;
+pub use kafka::{KafkaDir, node_id};
 pub use log_dirs::{LogDirs, SnapshotRestore};
 pub use log_mark::{LastIncarnation, VolumeContinuity};
 pub use partitions::{PartitionDir, TopicPartition};

@@ -55,8 +55,8 @@ pub use ballast::with_ballast;
 pub use cleaner::{CleanStats, CleanTask, Cleanable, Cleaned, CleanerLimits, Compaction, Pace, Throttle};
 pub use config::{LogConfig, TierConfig};
 pub use dir::{
-    CheckpointedOffsets, Generation, LastIncarnation, LogDir, LogDirs, Owner, PartitionDir, SnapshotRestore,
-    Space, TopicPartition, VolumeContinuity, WitnessCheck, node_id,
+    CheckpointedOffsets, Generation, KafkaDir, LastIncarnation, LogDir, LogDirs, Owner, PartitionDir,
+    SnapshotRestore, Space, TopicPartition, VolumeContinuity, WitnessCheck, node_id,
 };
 pub use epochs::{EpochEnd, EpochEntry};
 pub use error::StorageError;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use milena_config::Values;
-use milena_crds::configs::Config;
+use milena_crds::configs::{Config, check_broker_config};
 use milena_standalone::Standalone;
 use tracing::warn;
 
@@ -15,10 +15,11 @@ use super::{
 use crate::cli::Cli;
 
 /// Validates the broker configs of `--config`.
-pub(crate) fn from_command_line(cli: &Cli) -> Result<Values, String> {
+pub(crate) fn from_command_line(cli: &Cli) -> Result<Config, String> {
     let given: Config =
         cli.config.iter().map(|(name, value)| (name.clone(), value.as_str().into())).collect();
-    Values::new(given).map_err(|error| format!("--config: {error}"))
+    check_broker_config(&given).map_err(|error| format!("--config: {error}"))?;
+    Ok(given)
 }
 
 /// The brokers of this start.
@@ -48,7 +49,7 @@ pub(crate) fn configure_brokers(
     cli: &mut Cli,
     data: &ClusterData,
     new_ids: &NewIds,
-    given: &Values,
+    given: &Config,
 ) -> Result<BrokerPlan, String> {
     let standalone = &data.standalone;
     let previous = PreviousStart::read(cli, data);
@@ -81,7 +82,7 @@ pub(crate) fn configure_brokers(
                     ZooKeeper clients do not authenticate"
             .to_owned());
     }
-    let given = previous.with_retention(given.all(), &standalone.cluster().spec.config);
+    let given = previous.with_retention(given, &standalone.cluster().spec.config);
     let values = settings(cli, standalone, &Values::lenient(&given).0)?;
     Ok(BrokerPlan { to_remember: config_to_remember(&given, &ids, &cli.racks), ids, values })
 }

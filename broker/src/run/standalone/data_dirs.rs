@@ -6,7 +6,7 @@ use std::{
     sync::Arc,
 };
 
-use milena_standalone::{Standalone, files::ObjectFiles};
+use milena_standalone::{Standalone, files::ObjectFiles, kafka::find_losses};
 use milena_storage::{LogDir, LogDirs, Owner, node_id};
 use tracing::warn;
 
@@ -34,6 +34,9 @@ impl ClusterData {
         // these directories, and that directory's lock protects it too. If a directory already has a node ID, for
         // example because Apache Kafka wrote it, the broker keeps that ID.
         let main_path = main_dir(cli)?;
+        if !has_objects(main_path) {
+            check_first_adoption(cli)?;
+        }
         let elsewhere = || cli.data_dir.iter().find_map(|dir| node_id(dir).ok().flatten());
         let (first_id, cluster_id) =
             new_ids.unless_known(node_id(main_path).map_err(|error| error.to_string())?.or_else(elsewhere));
@@ -77,6 +80,23 @@ pub(crate) fn main_dir(cli: &Cli) -> Result<&Path, String> {
     let mut dirs = cli.data_dir.iter().map(PathBuf::as_path);
     let first = cli.data_dir.first().ok_or("--data-dir names no directory")?;
     Ok(dirs.find(|dir| has_objects(dir)).unwrap_or(first))
+}
+
+/// Refuses to adopt Apache Kafka's directories if ACLs or partitions would be lost. Call it before opening them,
+/// which removes the marker of Kafka's clean shutdown.
+fn check_first_adoption(cli: &Cli) -> Result<(), String> {
+    let losses = find_losses(&cli.data_dir).join(" ");
+    if losses.is_empty() {
+        return Ok(());
+    }
+    if cli.force_adoption {
+        warn!("forcing the adoption of Apache Kafka's data directory. {losses}");
+        return Ok(());
+    }
+    Err(format!(
+        "refusing to adopt Apache Kafka's data directory. {losses} Migrate with a KafkaMirror instead, or accept \
+         the loss with --force-adoption or MILENA_FORCE_ADOPTION=true"
+    ))
 }
 
 fn has_objects(dir: &Path) -> bool {

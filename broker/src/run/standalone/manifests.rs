@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use milena_crds::configs::Config;
 use milena_standalone::{Standalone, kafka::Adoption, manifest::Manifest};
 use milena_storage::LogDirs;
 use uuid::Uuid;
@@ -15,11 +16,13 @@ pub(crate) type Adopted = Option<(Adoption, BTreeSet<Uuid>)>;
 
 /// Adopts any data that Apache Kafka left in the directories, and applies the manifests. The KafkaCluster
 /// manifest is applied before the adoption, because it names the cluster. The other manifests are applied
-/// afterward, because they may refer to adopted topics.
+/// afterward, because they may refer to adopted topics. The adoption may add a retention to `flags`, the values of
+/// `--config`.
 pub(crate) fn prepare_objects(
     standalone: &Standalone,
     dirs: &LogDirs,
     manifests: Vec<Manifest>,
+    flags: &mut Config,
 ) -> Result<Adopted, String> {
     let Some(adoption) = standalone.look_for_kafka(dirs)? else {
         return apply(standalone, &manifests).map(|()| None);
@@ -27,6 +30,7 @@ pub(crate) fn prepare_objects(
     let (clusters, topics): (Vec<_>, Vec<_>) =
         manifests.into_iter().partition(|manifest| matches!(manifest, Manifest::Cluster(_)));
     apply(standalone, &clusters)?;
+    standalone.adopt_retention(&adoption, flags).map_err(|error| error.to_string())?;
     let new = standalone.adopt(&adoption, dirs)?;
     apply(standalone, &topics)?;
     Ok(Some((adoption, new)))

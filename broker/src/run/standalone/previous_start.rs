@@ -26,6 +26,8 @@ pub(crate) struct PreviousStart {
     /// The remembered `--config` values.
     config: Config,
     image: Arc<ClusterImage>,
+    /// Whether any topic may have records. Newly adopted topics do, although they are not in the image yet.
+    has_topics: bool,
 }
 
 impl PreviousStart {
@@ -39,7 +41,8 @@ impl PreviousStart {
         let image = data.standalone.image().borrow().clone();
         let partitions = image.topics.values().flat_map(|topic| topic.partitions.iter().flatten());
         let in_use = partitions.flat_map(|state| state.replicas.iter().copied()).collect();
-        PreviousStart { ids, in_use, with_dirs: cli.brokers_with_dirs(), config, image }
+        let has_topics = data.standalone.topics() > 0 || !image.soft_deleted.is_empty();
+        PreviousStart { ids, in_use, with_dirs: cli.brokers_with_dirs(), config, image, has_topics }
     }
 
     /// Returns the number of brokers to run by default. `stored` is `spec.brokers`, which is too low if a release
@@ -114,7 +117,7 @@ impl PreviousStart {
                 config.insert(TIERING.to_owned(), "true".into());
             }
         }
-        if self.image.topics.is_empty() && self.image.soft_deleted.is_empty() {
+        if !self.has_topics {
             return config;
         }
         let current: Config = cluster.clone().into_iter().chain(given.clone()).collect();

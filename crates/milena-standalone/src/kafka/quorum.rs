@@ -1,7 +1,7 @@
-//! Reads topics from Kafka's KRaft metadata log: the newest snapshot and the records after it.
+//! Reads topics, broker configs and ACL IDs from Kafka's KRaft metadata log: the newest snapshot and the records after it.
 
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::{BTreeMap, HashMap, HashSet},
     fs::{self, File},
     io::{self, BufReader, Read},
     path::{Path, PathBuf},
@@ -17,11 +17,24 @@ const MAX_BATCH: usize = 64 << 20;
 /// Bytes needed to determine a batch's length.
 const PREFIX: usize = 17;
 
-/// The topics in Kafka's metadata log.
+/// The state in Kafka's metadata log.
 #[derive(Debug, Default)]
 pub struct Quorum {
     /// Topics that were not deleted.
     pub topics: HashMap<Uuid, QuorumTopic>,
+    /// IDs of the ACLs that were not deleted.
+    pub(super) acls: HashSet<Uuid>,
+    /// Dynamic broker configs by broker ID. The defaults of all brokers have the empty key.
+    broker_configs: HashMap<String, BTreeMap<String, String>>,
+}
+
+impl Quorum {
+    /// Returns the dynamic configs that apply to a broker. Its own values override the defaults of all brokers.
+    pub(super) fn broker_config(&self, broker: Option<i32>) -> BTreeMap<String, String> {
+        let defaults = self.broker_configs.get("");
+        let own = broker.and_then(|id| self.broker_configs.get(&id.to_string()));
+        defaults.into_iter().chain(own).flat_map(Clone::clone).collect()
+    }
 }
 
 /// A topic in Kafka's metadata.
@@ -151,12 +164,13 @@ impl Reading {
                 partition.leader_epoch = partition.leader_epoch.saturating_add(i32::from(new_leader));
             }
             MetadataRecord::Config { topic, name, value } => {
-                let config = self.configs.entry(topic).or_default();
-                match value {
-                    Some(value) => config.insert(name, value),
-                    None => config.remove(&name),
-                };
+                set_or_remove(self.configs.entry(topic).or_default(), name, value);
             }
+            MetadataRecord::BrokerConfig { broker, name, value } => {
+                set_or_remove(self.quorum.broker_configs.entry(broker).or_default(), name, value);
+            }
+            MetadataRecord::Acl { id } => _ = self.quorum.acls.insert(id),
+            MetadataRecord::RemoveAcl { id } => _ = self.quorum.acls.remove(&id),
             MetadataRecord::RemoveTopic { id } => {
                 if let Some(topic) = topics.remove(&id) {
                     self.configs.remove(&topic.name);
@@ -172,6 +186,13 @@ impl Reading {
         }
         self.quorum
     }
+}
+
+fn set_or_remove(config: &mut BTreeMap<String, String>, name: String, value: Option<String>) {
+    match value {
+        Some(value) => config.insert(name, value),
+        None => config.remove(&name),
+    };
 }
 
 /// Reads the next batch. A truncated batch ends the log, because it was never acknowledged.

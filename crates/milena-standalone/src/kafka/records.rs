@@ -1,4 +1,4 @@
-//! Decodes the topic-related records of Kafka's KRaft metadata log. Each record (KIP-631) has a frame
+//! Decodes the records of Kafka's KRaft metadata log that an adoption needs. Each record (KIP-631) has a frame
 //! version, a type, a type version, and then fields in Kafka's flexible encoding.
 
 use std::collections::BTreeMap;
@@ -13,15 +13,19 @@ const PARTITION: u32 = 3;
 const CONFIG: u32 = 4;
 const PARTITION_CHANGE: u32 = 5;
 const REMOVE_TOPIC: u32 = 9;
+const ACL: u32 = 18;
+const REMOVE_ACL: u32 = 19;
 
 /// The only version of the frame.
 const FRAME_VERSION: u32 = 1;
 /// `ConfigResource.Type.TOPIC`.
 const TOPIC_RESOURCE: i8 = 2;
+/// `ConfigResource.Type.BROKER`.
+const BROKER_RESOURCE: i8 = 4;
 /// Maximum length of a replica list.
 const MAX_REPLICAS: u32 = 1 << 16;
 
-/// A metadata record, reduced to what matters for topics.
+/// A metadata record, reduced to the fields that an adoption needs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum MetadataRecord {
     /// A topic was created.
@@ -34,7 +38,14 @@ pub(crate) enum MetadataRecord {
     Config { topic: String, name: String, value: Option<String> },
     /// A topic was deleted.
     RemoveTopic { id: Uuid },
-    /// A record that does not affect topics.
+    /// A dynamic broker config was set, or reset if there is no value. `broker` is the broker's ID, or empty for
+    /// the default of all brokers.
+    BrokerConfig { broker: String, name: String, value: Option<String> },
+    /// An ACL was created.
+    Acl { id: Uuid },
+    /// An ACL was deleted.
+    RemoveAcl { id: Uuid },
+    /// Any other record.
     Other,
 }
 
@@ -57,6 +68,8 @@ pub(crate) fn decode(value: &[u8]) -> Result<MetadataRecord, String> {
         CONFIG => config(&mut cursor),
         PARTITION_CHANGE => partition_change(&mut cursor),
         REMOVE_TOPIC => cursor.uuid().map(|id| MetadataRecord::RemoveTopic { id }),
+        ACL => cursor.uuid().map(|id| MetadataRecord::Acl { id }),
+        REMOVE_ACL => cursor.uuid().map(|id| MetadataRecord::RemoveAcl { id }),
         _ => Some(MetadataRecord::Other),
     };
     record.ok_or_else(|| format!("a record of type {kind}, version {version}, is truncated"))
@@ -96,11 +109,12 @@ fn partition_change(cursor: &mut Cursor<'_>) -> Option<MetadataRecord> {
 
 fn config(cursor: &mut Cursor<'_>) -> Option<MetadataRecord> {
     let resource = i8::from_be_bytes(cursor.take()?);
-    let (topic, name, value) = (cursor.string()??, cursor.string()??, cursor.string()?);
-    if resource != TOPIC_RESOURCE {
-        return Some(MetadataRecord::Other);
-    }
-    Some(MetadataRecord::Config { topic, name, value })
+    let (resource_name, name, value) = (cursor.string()??, cursor.string()??, cursor.string()?);
+    Some(match resource {
+        TOPIC_RESOURCE => MetadataRecord::Config { topic: resource_name, name, value },
+        BROKER_RESOURCE => MetadataRecord::BrokerConfig { broker: resource_name, name, value },
+        _ => MetadataRecord::Other,
+    })
 }
 
 /// Reads consecutive fields. Methods return `None` at the end of the input.
@@ -207,11 +221,16 @@ mod tests {
     }
 
     #[test]
-    fn only_topic_configs_are_decoded() {
+    fn topic_and_broker_configs_are_decoded() {
         let (topic, name) = ("orders".to_owned(), "segment.bytes".to_owned());
         let value = Some("1048576".to_owned());
         assert_eq!(decode(&hex(SEGMENT_BYTES)), Ok(MetadataRecord::Config { topic, name, value }));
-        assert_eq!(decode(&hex(BROKER_DEFAULT)), Ok(MetadataRecord::Other));
+        let expected = MetadataRecord::BrokerConfig {
+            broker: String::new(),
+            name: "min.insync.replicas".to_owned(),
+            value: Some("1".to_owned()),
+        };
+        assert_eq!(decode(&hex(BROKER_DEFAULT)), Ok(expected));
     }
 
     #[test]

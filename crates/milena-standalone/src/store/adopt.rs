@@ -1,9 +1,15 @@
-//! Creates objects for the topics that Apache Kafka created in this data directory.
+//! Creates objects for the topics that Apache Kafka created in this data directory, and sets their retention.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use milena_control::{
+    ConfigChanges,
+    cluster::{Entity, Settings},
+};
 use milena_crds::{
-    KafkaPartitions, KafkaTopic, KafkaTopicSpec, names,
+    KafkaPartitions, KafkaTopic, KafkaTopicSpec,
+    configs::Config,
+    names,
     partition::{Member, PartitionKey, PartitionState},
 };
 use milena_storage::{LogDir, StorageError, TopicPartition};
@@ -13,10 +19,58 @@ use uuid::Uuid;
 use super::{ADOPTED, KAFKA, KafkaRecord, PARTITIONS, Store, topics::new_topic};
 use crate::{
     files::FileError,
-    kafka::{AdoptedTopic, Adoption},
+    kafka::{
+        AdoptedTopic, Adoption,
+        retention::{KEEP_EVERYTHING, keeps_everything, sets_retention_time, should_import},
+    },
+    startup_config::{broker_config, remembered_config},
 };
 
 impl Store {
+    /// Stores Kafka's retention and cleanup defaults as dynamic configs of all brokers. If no config then limits
+    /// the age of records, remembers an unlimited retention like a `--config` flag, and adds it to `flags`.
+    pub(crate) fn adopt_retention(
+        &mut self,
+        adoption: &Adoption,
+        flags: &mut Config,
+    ) -> Result<(), FileError> {
+        let mut remembered = remembered_config(&self.cluster);
+        let mut started = Settings::of(&self.cluster.spec);
+        started
+            .all
+            .extend(remembered.clone().into_iter().filter(|(key, value)| !keeps_everything(key, value)));
+        started.all.extend(flags.clone());
+        let given = broker_config(&[&started, &self.settings], self.broker_ids.first());
+        let mut changes = ConfigChanges::new();
+        for (key, value) in &adoption.retention {
+            if should_import(key, value.as_str(), &given) {
+                info!(
+                    "importing the broker default {key}={value} from Apache Kafka; it overrides --config, and \
+                     `milena configs set brokers` changes it"
+                );
+                changes.insert(key.clone(), Some(value.to_string()));
+            } else {
+                info!(
+                    "not importing Apache Kafka's broker default {key}={value}, because Milena's config sets it"
+                );
+            }
+        }
+        self.alter_settings(Entity::AllBrokers, &changes)?;
+
+        let is_known = [&adoption.retention, &given, &remembered].into_iter().any(sets_retention_time);
+        if is_known || adoption.topics.is_empty() {
+            return Ok(());
+        }
+        let (key, value) = KEEP_EVERYTHING;
+        warn!(
+            "keeping all records with the broker default {key}={value}, because the retention in Kafka's \
+             server.properties is unknown; set {key}, or the disk can fill up"
+        );
+        flags.insert(key.to_owned(), value.into());
+        remembered.insert(key.to_owned(), value.into());
+        self.remember_config(&remembered)
+    }
+
     /// Creates a KafkaTopic for each topic found in Apache Kafka's data directories, and updates the
     /// KafkaTopics of topics that Apache Kafka has changed. Returns the ids of the new topics.
     pub(crate) fn adopt(&mut self, adoption: &Adoption) -> Result<BTreeSet<Uuid>, FileError> {

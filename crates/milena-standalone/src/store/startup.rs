@@ -7,6 +7,7 @@ use super::{CLUSTERS, Store};
 use crate::{
     edits::Editable,
     files::FileError,
+    kafka::retention::{keeps_everything, sets_retention_time},
     startup_config::{STARTUP_CONFIG, last_settings, remembered_config},
 };
 
@@ -34,6 +35,10 @@ impl Store {
             };
             value(&self.cluster.spec.config) == value(new)
         });
+        // Any retention replaces the unlimited one of an adoption, even if it equals the default.
+        if sets_retention_time(new) && !sets_retention_time(&self.cluster.spec.config) {
+            config.retain(|name, value| !keeps_everything(name, value));
+        }
         self.remember_config(&config)
     }
 

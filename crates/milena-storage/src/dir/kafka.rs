@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use uuid::Uuid;
 
-use super::{LogDir, TopicPartition, meta, partitions};
+use super::{LogDir, PartitionDir, TopicPartition, generation::GenerationFile, meta, partitions};
 use crate::{epochs::LeaderEpochs, error::StorageError, fs, metadata};
 
 /// Topic of the KRaft metadata log. Kafka ignores all directories of this topic except partition 0, which
@@ -33,6 +33,29 @@ pub(super) fn is_metadata(topic: &str) -> bool {
 /// The file is unreadable or malformed.
 pub fn node_id(dir: &Path) -> Result<Option<i32>, StorageError> {
     Ok(meta::Meta::load(dir)?.map(|meta| meta.node_id))
+}
+
+/// The content of a data directory that Apache Kafka has written.
+#[derive(Debug)]
+pub struct KafkaDir {
+    /// Path of the KRaft metadata log, if it is in this directory.
+    pub metadata_log: Option<PathBuf>,
+    /// The partitions, except the metadata log.
+    pub partitions: Vec<PartitionDir>,
+}
+
+impl KafkaDir {
+    /// Lists a directory without locking or changing it. Returns `None` if Apache Kafka has not written it.
+    ///
+    /// # Errors
+    /// The directory cannot be read.
+    pub fn inspect(dir: &Path) -> Result<Option<KafkaDir>, StorageError> {
+        if !has_written(dir, GenerationFile::read(dir)?.is_some())? {
+            return Ok(None);
+        }
+        let metadata_log = Some(dir.join(METADATA_DIR)).filter(|log| log.is_dir());
+        Ok(Some(KafkaDir { metadata_log, partitions: partitions::list(dir, |_| false)? }))
+    }
 }
 
 impl LogDir {

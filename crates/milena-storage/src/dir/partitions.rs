@@ -88,6 +88,15 @@ pub(super) fn has_partition_dirs(dir: &Path) -> Result<bool, StorageError> {
     Ok(!subdirectories(dir, TopicPartition::parse)?.is_empty())
 }
 
+/// Lists the partitions in `dir`, except those for which `is_known` is true.
+pub(super) fn list(
+    dir: &Path,
+    is_known: impl Fn(&TopicPartition) -> bool,
+) -> Result<Vec<PartitionDir>, StorageError> {
+    let is_wanted = |tp: &TopicPartition| !super::kafka::is_metadata(tp.topic()) && !is_known(tp);
+    with_ids(subdirectories(dir, |name| TopicPartition::parse(name).filter(is_wanted))?)
+}
+
 /// Lists the directories in `dir` of logs that can be opened again, including soft-deleted logs and strays.
 pub(crate) fn log_directories(dir: &Path) -> Result<Vec<PathBuf>, StorageError> {
     let is_log = |name: &str| TopicPartition::parse(name).is_some() || name.ends_with(STRAY_SUFFIX);
@@ -125,8 +134,7 @@ impl LogDir {
         &self,
         is_known: impl Fn(&TopicPartition) -> bool,
     ) -> Result<Vec<PartitionDir>, StorageError> {
-        let is_wanted = |tp: &TopicPartition| !super::kafka::is_metadata(tp.topic()) && !is_known(tp);
-        with_ids(subdirectories(&self.path, |name| TopicPartition::parse(name).filter(is_wanted))?)
+        list(&self.path, is_known)
     }
 
     /// Lists the partitions by their directory names, with the letter case that is on disk. Reads none of

@@ -1,0 +1,63 @@
+//! Chooses the retention and cleanup defaults of adopted topics.
+//!
+//! Kafka's metadata log has only the dynamic broker configs. The retention in `server.properties` is unknown,
+//! and may have been unlimited.
+
+use std::collections::BTreeMap;
+
+use milena_crds::{
+    ConfigValue,
+    configs::{self, Config, retention},
+};
+use tracing::warn;
+
+/// The broker configs that are imported. Kafka cannot set the retention dynamically in other units.
+const IMPORTED_KEYS: [&str; 7] = [
+    "log.cleaner.delete.retention.ms",
+    "log.cleaner.max.compaction.lag.ms",
+    "log.cleaner.min.cleanable.ratio",
+    "log.cleaner.min.compaction.lag.ms",
+    "log.cleanup.policy",
+    "log.retention.bytes",
+    RETENTION_MS,
+];
+const RETENTION_MS: &str = "log.retention.ms";
+const RETENTION_HOURS: &str = "log.retention.hours";
+const TIME_KEYS: [&str; 3] = [RETENTION_MS, "log.retention.minutes", RETENTION_HOURS];
+
+/// The broker config that keeps all records. It has the lowest precedence of [`TIME_KEYS`], so that each of
+/// them replaces it.
+pub(crate) const KEEP_EVERYTHING: (&str, &str) = (RETENTION_HOURS, "-1");
+
+/// Returns whether a config entry is [`KEEP_EVERYTHING`].
+pub(crate) fn keeps_everything(key: &str, value: &ConfigValue) -> bool {
+    (key, value.as_str()) == KEEP_EVERYTHING
+}
+
+/// Returns whether a broker config says how long records are kept.
+pub(crate) fn sets_retention_time(config: &Config) -> bool {
+    TIME_KEYS.iter().any(|key| config.contains_key(*key))
+}
+
+/// Returns the valid retention and cleanup defaults among Kafka's dynamic broker configs.
+pub(super) fn select(dynamic: &BTreeMap<String, String>) -> Config {
+    let mut selected = Config::new();
+    for (name, value) in dynamic.iter().filter(|(name, _)| IMPORTED_KEYS.contains(&name.as_str())) {
+        match configs::check_broker(name, value) {
+            Ok(()) => _ = selected.insert(name.clone(), value.trim().into()),
+            Err(error) => warn!(%error, "skipping an unsupported broker config"),
+        }
+    }
+    selected
+}
+
+/// Returns whether to import one of Kafka's defaults. It overrides the user's `given` config, as it did in
+/// Kafka, but only if it keeps records that the user's value would delete.
+pub(crate) fn should_import(key: &str, value: &str, given: &Config) -> bool {
+    let is_given = if key == RETENTION_MS { sets_retention_time(given) } else { given.contains_key(key) };
+    if !is_given {
+        return true;
+    }
+    retention::BROKER_KEYS.contains(&key)
+        && retention::safer(key, value, &retention::value(key, given, given)).is_some()
+}

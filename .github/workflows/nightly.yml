@@ -25,6 +25,10 @@ jobs:
           - { name: fuzz, command: .ci/run all fuzz }
           - { name: new-seeds, command: PROPTEST_RNG_SEED=$GITHUB_RUN_ID MILENA_FAULT_CASES=2000 .ci/run all unit ignored }
           - { name: differential, command: cargo build --locked --release -p milena-broker && tests/differential/run --minutes 60 }
+          - name: power-cuts
+            command: >
+              MILENA_TEST_SEED=$GITHUB_RUN_ID MILENA_TEST_SEED_COUNT=15
+              .ci/run all build clients -- test_power_cuts.py
           - name: campaign
             command: >
               .ci/run all build images && tests/cluster/released target/released &&

@@ -1,7 +1,6 @@
 """With default configs, an acknowledged record is in two zones or on disk, also with acks=1."""
 
 import collections
-import re
 import subprocess
 import threading
 from concurrent.futures import ThreadPoolExecutor
@@ -11,7 +10,7 @@ import pytest
 from harness import control_plane, operated, wait, wire
 from harness.backups import metric
 from harness.broker import BINARY, KAFKA_ACKS
-from harness.disk import Disk
+from harness.disk import Disk, change_boot_id
 from harness.records import numbered
 
 pytestmark = pytest.mark.own_broker
@@ -35,8 +34,7 @@ def cut_power(server, disk):
     server.kill()
     disk.unmount()
     disk.mount_again()
-    for path in server.data_dir.rglob("log-generation"):
-        path.write_text(re.sub(r"boot\.id=.*", "boot.id=earlier", path.read_text()))
+    change_boot_id(server.data_dir)
     server.start()
 
 

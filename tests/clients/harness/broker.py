@@ -59,13 +59,17 @@ class Broker:
             *self.arguments,
         ]
 
-    def start(self):
-        """Starts the process and waits until each broker responds."""
+    def spawn(self):
+        """Starts the process without waiting for it."""
         assert wait.is_free(self.port), f"another program listens on port {self.port}"
         with self.log.open("ab") as log:
             self.process = subprocess.Popen(
                 self.command(), stdin=subprocess.DEVNULL, stdout=log, stderr=log, env={**os.environ, **self.env}
             )
+
+    def start(self):
+        """Starts the process and waits until each broker responds."""
+        self.spawn()
         try:
             wait.until(self._serves, f"the broker on {self.bootstrap}", every=0.002)
         except BaseException:

@@ -2,6 +2,7 @@
 
 import fcntl
 import os
+import re
 import struct
 import subprocess
 
@@ -13,6 +14,16 @@ NO_LOG_FLUSH = 2
 def run(*command):
     done = subprocess.run(list(map(str, command)), capture_output=True, text=True, check=False)
     assert done.returncode == 0, f"this test mounts file systems, which needs root: {command}: {done.stderr}"
+
+
+def change_boot_id(data_dir):
+    """Makes the next start of a broker look like the first after a reboot."""
+    for path in data_dir.rglob("log-generation"):
+        # The size stays the same, so that this works on a full disk, and a power cut cannot leave the file empty.
+        with path.open("r+") as file:
+            content = re.sub(r"(?<=boot\.id=).*", lambda found: "0" * len(found[0]), file.read())
+            file.seek(0)
+            file.write(content)
 
 
 class Disk:

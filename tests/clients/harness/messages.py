@@ -151,8 +151,16 @@ class Client(wire.Connection):
     """One connection. `client.call("Metadata", 13, Topics=[{"Name": "orders"}])` returns the response."""
 
     def call(self, api, version, **fields):
-        request, response = Codec(f"{api}Request", version), Codec(f"{api}Response", version)
+        self.send_request(api, version, **fields)
+        return self.read_response(api, version)
+
+    def send_request(self, api, version, **fields):
+        request = Codec(f"{api}Request", version)
         # Flexible headers end with tagged fields, except in the ApiVersions response.
         tags = b"\0" if request.is_flexible else b""
-        answer = self.ask(request.definition["apiKey"], version, tags + request.encode(fields))
-        return response.decode(answer if api == "ApiVersions" else answer[len(tags) :])
+        self.send(request.definition["apiKey"], version, tags + request.encode(fields))
+
+    def read_response(self, api, version):
+        response = Codec(f"{api}Response", version)
+        has_tags = response.is_flexible and api != "ApiVersions"
+        return response.decode(self.receive()[1 if has_tags else 0 :])

@@ -13,7 +13,9 @@ class Batch:
 
     def __init__(self, position, fields):
         self.position = position
-        self.base_offset, length, _, self.magic, self.crc = fields[:5]
+        self.base_offset, length, self.leader_epoch, self.magic, self.crc, self.attributes = fields[:6]
+        self.producer_id = fields[9]
+        self.count = fields[12]
         self.size = LENGTH_AT + length
         self.last_offset = self.base_offset + fields[6]
         self.end = position + self.size
@@ -21,7 +23,11 @@ class Batch:
 
 def batches(path):
     """Returns the complete batches at the start of the file, up to zero padding or the end of the file."""
-    data, found, position = path.read_bytes(), [], 0
+    return decode_batches(path.read_bytes())
+
+
+def decode_batches(data):
+    found, position = [], 0
     while position + HEADER.size <= len(data):
         batch = Batch(position, HEADER.unpack_from(data, position))
         if batch.magic != 2 or batch.size < HEADER.size or batch.end > len(data):

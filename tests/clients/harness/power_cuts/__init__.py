@@ -1,0 +1,1 @@
+"""The parts of test_power_cuts.py. Start reading at run.py."""

@@ -58,12 +58,9 @@ pub(super) struct Inner {
     pub(super) sessions: usize,
     /// Time of the next check for expired record locks, in milliseconds since the queue was created.
     pub(super) wakes_at_ms: Option<i64>,
-    /// Whether the group's start offset was derived from the log end offset and is not persisted yet. If the
-    /// delivery state were reloaded now, the group could get a different start offset.
-    pub(super) is_start_unwritten: bool,
     /// No record is delivered until the share coordinator has persisted this version of the delivery state.
     /// This ensures that the group's start offset is stored before the first delivery.
-    usable_from: u64,
+    pub(super) usable_from: u64,
     written: u64,
     has_ended: bool,
     waiters: VecDeque<Arc<Notify>>,
@@ -234,20 +231,6 @@ impl Queue {
         }
     }
 
-    /// Schedules a write of the group's start offset to the share coordinator. This is needed only if the
-    /// start offset was derived from the log end offset and is not stored yet. As in Kafka, no start offset
-    /// is stored while the partition has never had a record.
-    pub(super) fn write_start(&self, inner: &mut Inner) {
-        if inner.is_start_unwritten
-            && self.replica.high_watermark() > 0
-            && let Some(records) = &mut inner.records
-        {
-            inner.usable_from = records.force_write();
-            inner.is_start_unwritten = false;
-            self.changed.notify_one();
-        }
-    }
-
     /// Wakes the first waiting fetch if records are available.
     pub(super) fn wake_next(&self, settings: &Settings) {
         let mut inner = self.inner.lock();
@@ -315,7 +298,6 @@ impl QueueHandle {
         settings: &Settings,
     ) -> Option<Range<i64>> {
         let inner = &mut *self.queue.inner.lock();
-        self.queue.write_start(inner);
         let is_usable = inner.written >= inner.usable_from.max(self.usable_from);
         let Some(records) = inner.records.as_ref().filter(|_| is_usable) else {
             if inner.has_ended {

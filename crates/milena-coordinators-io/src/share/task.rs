@@ -11,7 +11,7 @@ use milena_coordinators::{
     share_state::{NO_START_OFFSET, Request, State},
 };
 use milena_replicas::{Mailbox, PartitionError, Reach, clock};
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 use tracing::{debug, warn};
 
 use super::{
@@ -22,12 +22,6 @@ use super::{
 /// Delay before an offset lookup is retried. A new leader needs about this long to establish its high
 /// watermark.
 const OFFSET_RETRY_DELAY: Duration = Duration::from_millis(50);
-/// How long a share partition with an empty log stays loaded after its last session has ended.
-///
-/// The start offset is stored only once the log has a record, so unloading earlier loses it. A group that
-/// starts at the latest offset would then choose its start offset again, and miss the records that arrived
-/// while the partition was moving between members.
-const EMPTY_LOG_LINGER: Duration = Duration::from_secs(300);
 
 /// Serves a share partition until no session is left, another broker leads, or the group's offsets are reset.
 pub(super) async fn run(queues: Arc<Queues>, queue: Arc<Queue>) {
@@ -60,31 +54,25 @@ async fn persist_state(queues: &Queues, queue: &Queue) -> Refusal {
     if let Err(why) = load(queues, queue).await {
         return why;
     }
-    let mut has_lingered = false;
     loop {
-        let (change, lingers) = {
+        let change = {
             let inner = &mut *queue.inner.lock();
             let change = inner.records.as_mut().and_then(SharePartition::take_change);
             let has_dead_letters =
                 || inner.records.iter().flat_map(SharePartition::dead_letters).next().is_some();
-            let is_unused = change.is_none() && inner.sessions == 0 && !has_dead_letters();
-            if is_unused && (has_lingered || !inner.is_start_unwritten) {
+            if change.is_none() && inner.sessions == 0 && !has_dead_letters() {
                 // Unload the share partition while still holding its lock, so that no share session can join
                 // between the check above and the unloading.
                 queue.end(inner, not_leader());
                 return not_leader();
             }
-            (change, is_unused)
+            change
         };
-        has_lingered = false;
         match change {
             Some((version, state)) => match call_coordinator(queues, queue, &Request::Write(state)).await {
                 Ok(_) => queue.mark_written(version),
                 Err(why) => return why,
             },
-            None if lingers => {
-                has_lingered = timeout(EMPTY_LOG_LINGER, queue.changed.notified()).await.is_err()
-            }
             None => queue.changed.notified().await,
         }
     }
@@ -125,11 +113,17 @@ async fn load(queues: &Queues, queue: &Queue) -> Result<(), Refusal> {
         }
     };
     {
+        let mut records = SharePartition::new(&stored, reset_offset, queue.leader_epoch, &settings.limits);
         let inner = &mut *queue.inner.lock();
-        inner.records =
-            Some(SharePartition::new(&stored, reset_offset, queue.leader_epoch, &settings.limits));
-        inner.is_start_unwritten = reset.is_some_and(|reset| reset != OffsetReset::Earliest);
-        queue.write_start(inner);
+        // Store a new start offset even if the log is empty. Otherwise the next leader would choose another one,
+        // and skip the records in between.
+        match reset {
+            // Deliveries need not wait, because the next leader would choose no later record.
+            Some(OffsetReset::Earliest) => _ = records.force_write(),
+            Some(_) => inner.usable_from = records.force_write(),
+            None => {}
+        }
+        inner.records = Some(records);
     }
     queue.mark_written(0);
     // Wake the dead-letter writer, because the previous leader may not have written all failed records to the
@@ -173,7 +167,6 @@ async fn wake_fetches_on_append(queues: &Queues, queue: &Queue) {
         {
             return;
         }
-        queue.write_start(&mut queue.inner.lock());
         queue.wake_next(&queues.settings(&queue.key.group_id));
         tokio::select! {
             () = mailbox.marked() => {}

@@ -1,4 +1,4 @@
-"""Changes to `_schemas` that the schema registry cannot live with."""
+"""Changes to `_schemas` that the schema registry cannot live with, and the deletion of internal topics."""
 
 import pytest
 
@@ -40,9 +40,42 @@ def test_changes_that_would_break_the_registry_are_refused(cli, registry):
     (topic,) = call(cli.broker.bootstrap, "DeleteRecords", 2, Topics=topics, TimeoutMs=1000)["Topics"]
     assert topic["Partitions"][0]["ErrorCode"] == POLICY_VIOLATION
 
-    cli("topics delete _schemas --yes")
+    cli("topics delete _schemas --force --yes")
     cli("topics restore _schemas")
     assert registry.register("b", avro("b")) == 2
+
+
+def test_clients_cannot_delete_the_schemas(cli, registry):
+    assert registry.register("a", avro("a")) == 1
+    (topic,) = call(cli.broker.bootstrap, "Metadata", 12, Topics=[{"Name": "_schemas"}])["Topics"]
+    for version, fields in [
+        (5, {"TopicNames": ["_schemas"]}),
+        (6, {"Topics": [{"Name": None, "TopicId": topic["TopicId"]}]}),
+    ]:
+        (result,) = call(cli.broker.bootstrap, "DeleteTopics", version, TimeoutMs=60_000, **fields)["Responses"]
+        assert result["ErrorCode"] == POLICY_VIOLATION
+        assert "`milena topics delete _schemas --force`" in result["ErrorMessage"]
+    cli("topics create orders")
+    for words in ("_schemas", "*", "* --force"):
+        done = cli(f"topics delete {words} --yes", check=False)
+        assert "--force" in done.stdout + done.stderr
+    assert "orders" not in cli("topics").stdout
+    assert registry.register("b", avro("b")) == 2
+
+
+def test_schemas_topic_of_another_registry_can_be_deleted(own_broker):
+    cli = Commands(own_broker)
+    cli("topics create _schemas")
+    cli("topics delete _schemas --yes")
+
+
+@pytest.mark.parametrize("topic", ["__consumer_offsets", "__transaction_state", "__share_group_state"])
+def test_internal_topics_cannot_be_deleted(cli, topic):
+    cli(f"topics create {topic}")
+    (result,) = call(cli.broker.bootstrap, "DeleteTopics", 5, TopicNames=[topic], TimeoutMs=60_000)["Responses"]
+    assert result["ErrorCode"] == POLICY_VIOLATION
+    cli(f"topics delete {topic} _schemas --force --yes", check=False)
+    assert topic in cli("topics --internal").stdout
 
 
 def test_schemas_survive_extra_partitions(cli, registry):
@@ -59,7 +92,7 @@ def test_schemas_survive_extra_partitions(cli, registry):
     cli.broker.restart()
     assert "Repair _schemas" in registry.ask("GET", "/subjects")[1]["message"]
     saved = cli("consume _schemas -o json").stdout
-    cli("topics delete _schemas --yes")
+    cli("topics delete _schemas --force --yes")
     cli("topics create _schemas")
     cli("produce _schemas --json --by-key", stdin=saved)
     assert registry.must("GET", "/subjects") == ["a", "b"]

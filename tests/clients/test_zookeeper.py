@@ -10,6 +10,7 @@ import pytest
 
 from harness import tools, venvs, wait
 from harness.broker import Broker
+from harness.cli import milena
 from harness.clients import Member
 from harness.driver import DRIVERS, Driver
 from harness.records import numbered
@@ -70,6 +71,15 @@ def test_kafka_topics(emulation: ZooKeeperBroker, admin_of, name: str) -> None:
     admin.produce(name, numbered(3))
     topics(emulation, "--delete", "--topic", name)
     assert name not in topics(emulation, "--list").stdout.split()
+
+
+def test_schemas_topic_cannot_be_deleted(start_broker) -> None:
+    address = f"127.0.0.1:{wait.free_ports()}"
+    broker = start_broker(arguments=["--zookeeper-listen", address, "--schemas-listen", f"127.0.0.1:{wait.free_ports()}"])
+    milena("-b", broker.bootstrap, "topics", "create", "_schemas")
+    tools.run("1.1.0", "kafka.admin.TopicCommand", "--zookeeper", address, "--delete", "--topic", "_schemas")
+    broker.wait_for_output("'_schemas' cannot be deleted")
+    assert "_schemas" in milena("-b", broker.bootstrap, "topics").stdout
 
 
 def test_kafka_configs(emulation: ZooKeeperBroker, admin_of, name: str) -> None:

@@ -13,6 +13,7 @@ use milena_auth::acl::{AclOperation, AclResourceType};
 use milena_control::{Refusal, Scope};
 use milena_mirror_io::check_topic_deletion;
 use milena_node::{audit::is_change_stored, auth::authorization::unauthorized, topics};
+use milena_protocol::tags::FORCED_DELETION_TAG;
 use uuid::Uuid;
 
 use super::{Call, duplicates::reject_duplicates, metadata::topic_name, request_wait};
@@ -20,10 +21,11 @@ use super::{Call, duplicates::reject_duplicates, metadata::topic_name, request_w
 /// Handles DeleteTopics.
 pub(crate) async fn handle(call: &Call, request: DeleteTopicsRequest) -> DeleteTopicsResponse {
     let wait = request_wait(request.timeout_ms);
+    let is_forced = request.unknown_tagged_fields.contains_key(&FORCED_DELETION_TAG);
     let by_name = request.topic_names.iter().map(|name| (Some(name.clone()), Uuid::nil()));
     let requested = by_name.chain(request.topics.iter().map(|topic| (topic.name.clone(), topic.topic_id)));
     let requested = reject_duplicates(requested, Clone::clone);
-    let jobs = requested.into_iter().map(|((name, id), unique)| one(call, name, id, unique, wait));
+    let jobs = requested.into_iter().map(|((name, id), unique)| one(call, name, id, unique, is_forced, wait));
     DeleteTopicsResponse::default().with_responses(call.join_all(jobs).await)
 }
 
@@ -32,6 +34,7 @@ async fn one(
     name: Option<TopicName>,
     id: Uuid,
     unique: Result<(), Refusal>,
+    is_forced: bool,
     wait: Duration,
 ) -> DeletableTopicResult {
     // If the request gives a topic ID, treat an empty topic name as no name.
@@ -80,6 +83,9 @@ async fn one(
         return refused(response, Refusal::new(ResponseError::TopicDeletionDisabled, message));
     }
     if let Err(refusal) = check_topic_deletion(&view.image, &topic.name) {
+        return refused(response, refusal);
+    }
+    if let Err(refusal) = topics::check_deletion(&call.node, &topic.name, is_forced) {
         return refused(response, refusal);
     }
     if let Err(refusal) = call.record_partition_mutations(topic.partition_count()) {

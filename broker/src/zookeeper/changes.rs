@@ -200,6 +200,7 @@ async fn delete_topic(by: Caller<'_>, name: &str) -> Result<(), Refusal> {
     let view = node.view();
     let topic = view.image.topic(name).ok_or_else(|| unknown(name))?;
     milena_mirror_io::check_topic_deletion(&view.image, name)?;
+    topics::check_deletion(node, name, false)?;
     let deleted = topics::delete(node, topic.id, WAIT).await;
     by.changed_topic(deleted, AclOperation::Delete, name, None)
 }

@@ -339,6 +339,27 @@ fn compacted(segment_bytes: i64) -> Config {
     ])
 }
 
+/// Checks that a client may delete a topic. `is_forced` allows it to delete the schema registry's topic.
+///
+/// # Errors
+/// POLICY_VIOLATION if the brokers store their own state in the topic.
+pub fn check_deletion(node: &Node, name: &str, is_forced: bool) -> Result<(), Refusal> {
+    let message = if names::is_internal(name) {
+        format!(
+            "Topic '{name}' cannot be deleted, because it is an internal topic that stores the state of all groups \
+             or transactions."
+        )
+    } else if name == schemas_topic::NAME && node.schemas.port.get().is_some() && !is_forced {
+        format!(
+            "Topic '{name}' cannot be deleted, because the schema registry would lose all schemas and give their IDs \
+             to other schemas. To delete it anyway, run `milena topics delete {name} --force`."
+        )
+    } else {
+        return Ok(());
+    };
+    Err(Refusal::new(ResponseError::PolicyViolation, message))
+}
+
 /// Soft-deletes a topic for a client, and waits until it is gone from this broker's view.
 ///
 /// # Errors

@@ -37,6 +37,9 @@ pub const FORCED_RESET_TAG: i32 = 0x4d24;
 /// OffsetCommit: the commit is a reset, and not the late commit of a removed member.
 pub const RESET_TAG: i32 = 0x4d25;
 
+/// DeleteTopics: the user knows that the request deletes the schema registry's topic.
+pub const FORCED_DELETION_TAG: i32 = 0x4d26;
+
 /// ListGroups, between brokers: a request to rewind offsets, or the coordinators that have applied it, as JSON.
 pub const REWIND_TAG: i32 = 0x4d23;
 

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
+use bytes::Bytes;
 use kafka_protocol::{
     messages::{
         CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest,
@@ -11,6 +12,7 @@ use kafka_protocol::{
     },
     protocol::StrBytes,
 };
+use milena_protocol::tags::FORCED_DELETION_TAG;
 
 use crate::{Cluster, Error, KafkaError, Resource, Result};
 
@@ -103,10 +105,29 @@ impl Cluster {
     /// # Errors
     /// Fails if the cluster does not respond.
     pub async fn delete_topics(&self, names: &[String]) -> Result<Vec<(String, Result<()>)>> {
+        self.request_topic_deletion(names, false).await
+    }
+
+    /// Like [`Cluster::delete_topics`], but may also delete the topic of Milena's schema registry.
+    ///
+    /// # Errors
+    /// Fails if the cluster does not respond.
+    pub async fn force_delete_topics(&self, names: &[String]) -> Result<Vec<(String, Result<()>)>> {
+        self.request_topic_deletion(names, true).await
+    }
+
+    async fn request_topic_deletion(
+        &self,
+        names: &[String],
+        is_forced: bool,
+    ) -> Result<Vec<(String, Result<()>)>> {
         self.change(names.to_vec(), async |names| {
             let names = names.iter().map(|name| StrBytes::from_string(name.clone()));
             let controller = self.controller().await?;
-            let request = DeleteTopicsRequest::default().with_timeout_ms(TOPIC_CHANGE_TIMEOUT_MS);
+            let mut request = DeleteTopicsRequest::default().with_timeout_ms(TOPIC_CHANGE_TIMEOUT_MS);
+            if is_forced {
+                request.unknown_tagged_fields.insert(FORCED_DELETION_TAG, Bytes::new());
+            }
             let request = match controller.version::<DeleteTopicsRequest>(i16::MAX)? {
                 ..6 => request.with_topic_names(names.map(Into::into).collect()),
                 _ => request.with_topics(

@@ -97,6 +97,9 @@ enum Action {
         /// Topics to delete; * is a wildcard
         #[arg(required = true, value_name = "TOPIC")]
         topics: Vec<String>,
+        /// Allow deleting _schemas, if it is named without a wildcard. The schema registry then reuses schema IDs
+        #[arg(long)]
+        force: bool,
         #[command(flatten)]
         confirmation: ConfirmArgs,
     },
@@ -189,7 +192,9 @@ pub(crate) async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> Command
         Some(Action::Alter { topic, partitions, set, unset, confirmation }) => {
             alter(&topic, partitions, set, unset, confirmation, cluster, out).await
         }
-        Some(Action::Delete { topics, confirmation }) => delete(&topics, confirmation, cluster, out).await,
+        Some(Action::Delete { topics, force, confirmation }) => {
+            delete(&topics, force, confirmation, cluster, out).await
+        }
         Some(Action::DeleteRecords(args)) => delete_records::run(args, cluster, out).await,
         Some(Action::Verify { topic }) => integrity::verify(&topic, cluster, out).await,
         Some(Action::SkipBucket { topics, all, partition, confirmation }) => {
@@ -322,6 +327,7 @@ async fn alter(
 
 async fn delete(
     patterns: &[String],
+    force: bool,
     confirmation: ConfirmArgs,
     cluster: &Cluster,
     out: &mut Out,
@@ -348,10 +354,16 @@ async fn delete(
             &format!("Delete {} and all records: {formatted}{more}?{undo}", count(names.len(), "topic")),
         )?;
     }
+    let is_forced = force && patterns.iter().any(|pattern| pattern == "_schemas");
     let mut outcomes = Vec::new();
     let mut progress = Progress::new(true);
     for some in names.chunks(TOPICS_PER_REQUEST) {
-        outcomes.extend(cluster.delete_topics(some).await?);
+        let deleted = if is_forced {
+            cluster.force_delete_topics(some).await
+        } else {
+            cluster.delete_topics(some).await
+        };
+        outcomes.extend(deleted?);
         progress.update(|| format!("{} of {} topics deleted", outcomes.len(), names.len()));
     }
     drop(progress);

@@ -10,7 +10,7 @@ use milena_coordinators::groups::{
     consumer::{Refusal, Topic},
     share::{Failure, OffsetsResponse, StartOffsets},
 };
-use milena_coordinators_io::{Coordinators, show_topics};
+use milena_coordinators_io::Coordinators;
 use milena_protocol::messages::{
     AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse, DeleteShareGroupOffsetsRequest,
     DeleteShareGroupOffsetsResponse,
@@ -98,7 +98,6 @@ async fn alter_offsets(
         return Ok(topics);
     }
     let altered = coordinators.groups.ask(&group_id, |coordinator, token, now_ms, effects| {
-        show_topics(coordinator, &call.node);
         coordinator.alter_share_offsets(&group_id, offsets, token, now_ms, effects);
     });
     let failures = outcome(altered.await?)?;
@@ -146,7 +145,6 @@ async fn delete_offsets(
         topics.push(DeletedTopic { topic_name: requested.topic_name, topic_id, error_code, error_message });
     }
     let deleted = coordinators.groups.ask(&group_id, |coordinator, token, now_ms, effects| {
-        show_topics(coordinator, &call.node);
         coordinator.delete_share_offsets(&group_id, &topic_ids, token, now_ms, effects);
     });
     let failures = outcome(deleted.await?)?;

@@ -13,7 +13,7 @@ use milena_coordinators::groups::{
     consumer::{Heartbeat, HeartbeatRequest, HeartbeatResponse, Refusal, TopicRegex, Viewer},
     log::Partitions,
 };
-use milena_coordinators_io::{Coordinators, show_topics};
+use milena_coordinators_io::Coordinators;
 use milena_mirror_io::{Mirrors, coordinators::proxied_response};
 use tokio::sync::oneshot;
 use uuid::Uuid;
@@ -71,7 +71,6 @@ async fn process_heartbeat(
     // Heartbeats are processed even while `__consumer_offsets` is not writable, so that sessions do not
     // expire.
     let heard = coordinators.groups.with(&group_id, |coordinator, now_ms, effects| {
-        show_topics(coordinator, &call.node);
         call.admit_group(coordinator, &group_id);
         coordinator.consumer_heartbeat(request, token, now_ms, effects);
     });

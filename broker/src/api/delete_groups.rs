@@ -7,7 +7,7 @@ use kafka_protocol::messages::{
 };
 use milena_auth::acl::{AclOperation, AclResourceType};
 use milena_coordinators::groups::{Error, Response};
-use milena_coordinators_io::{Coordinators, show_topics};
+use milena_coordinators_io::Coordinators;
 use milena_mirror_io::{Mirrors, coordinators::group_outcome};
 
 use super::{Call, strings::code};
@@ -54,10 +54,6 @@ async fn delete(
     let deleted = coordinators
         .groups
         .ask(group_id, |coordinator, token, now_ms, effects| {
-            // A share group needs the topic metadata to delete its share partition state.
-            if is_share {
-                show_topics(coordinator, &call.node);
-            }
             coordinator.delete_group(group_id, token, now_ms, effects);
         })
         .await?;

@@ -3,7 +3,7 @@
 use kafka_protocol::messages;
 use milena_auth::acl::{AclOperation, AclResourceType};
 use milena_coordinators::groups::{Error, classic::HeartbeatRequest};
-use milena_coordinators_io::{Coordinators, show_topics};
+use milena_coordinators_io::Coordinators;
 use milena_mirror_io::{Mirrors, coordinators::proxied_response};
 
 use super::{
@@ -33,10 +33,7 @@ pub(crate) async fn handle(
     };
     let beat = coordinators
         .groups
-        .with(&request.group_id, |coordinator, now_ms, _| {
-            show_topics(coordinator, &call.node);
-            coordinator.heartbeat(&request, now_ms)
-        })
+        .with(&request.group_id, |coordinator, now_ms, _| coordinator.heartbeat(&request, now_ms))
         .await;
     let error = match beat {
         Ok(result) => result.err(),

@@ -9,7 +9,7 @@ use milena_coordinators::groups::{
     Error, Response,
     classic::{JoinRequest, JoinResponse, Protocol},
 };
-use milena_coordinators_io::{Coordinators, show_topics};
+use milena_coordinators_io::Coordinators;
 use milena_mirror_io::{Mirrors, coordinators::proxied_response};
 use uuid::Uuid;
 
@@ -50,7 +50,6 @@ pub(crate) async fn handle(
     let joined = coordinators
         .groups
         .ask(&group_id, |coordinator, token, now_ms, effects| {
-            show_topics(coordinator, &call.node);
             call.admit_group(coordinator, &group_id);
             coordinator.join(request, token, now_ms, effects);
         })

@@ -9,7 +9,7 @@ use milena_coordinators::groups::{
     Error,
     classic::{LeavingMember, LeftMember},
 };
-use milena_coordinators_io::{Coordinators, show_topics};
+use milena_coordinators_io::Coordinators;
 use milena_mirror_io::{Mirrors, coordinators::group_outcome};
 
 use super::{
@@ -51,7 +51,6 @@ pub(crate) async fn handle(
     let left = coordinators
         .groups
         .with(&group_id, |coordinator, now_ms, effects| {
-            show_topics(coordinator, &call.node);
             coordinator.leave(&group_id, members, now_ms, effects)
         })
         .await;

@@ -15,7 +15,7 @@ use kafka_protocol::{
     protocol::StrBytes,
 };
 use milena_auth::acl::{AclOperation, AclResourceType};
-use milena_control::cluster::ClusterImage;
+use milena_control::{Scope, cluster::ClusterImage};
 use milena_coordinators::groups::{
     Error,
     offsets::{FetchTopic, FetchedOffset, FetchedTopic},
@@ -153,15 +153,8 @@ async fn fetch(
     let mut found = match group_outcome(passed) {
         Some(found) => found?,
         None => {
-            let found = coordinators.groups.with(group_id, |coordinator, _, _| {
-                let view = call.node.view();
-                let is_deleted = |name: &str, id| view.image.is_deleted_topic(name, id);
-                coordinator.validate_fetch(group_id, member_id, member_epoch).map(|()| match &topics {
-                    Some(topics) => coordinator.fetch(group_id, topics, stable, &is_deleted),
-                    None => coordinator.fetch_all(group_id, stable, &is_deleted),
-                })
-            });
-            found.await??
+            let member = (member_id, member_epoch);
+            fetch_local(call, coordinators, group_id, member, topics.as_deref(), stable).await?
         }
     };
     if topics.is_none() {
@@ -171,6 +164,42 @@ async fn fetch(
     // If the memory cannot be reserved, the dispatcher replaces the response with an error.
     let _ = call.memory.try_grow(found.iter().map(memory_bytes).sum());
     found.extend(hidden);
+    Ok(found)
+}
+
+/// Reads the offsets from this cluster's coordinator, including offset 0 in partitions that were just added.
+async fn fetch_local(
+    call: &Call,
+    coordinators: &Coordinators,
+    group_id: &str,
+    (member_id, member_epoch): (Option<&str>, i32),
+    topics: Option<&[FetchTopic]>,
+    stable: bool,
+) -> Result<Vec<FetchedTopic>, Error> {
+    let read = || {
+        coordinators.groups.with(group_id, |coordinator, now_ms, effects| {
+            coordinator.validate_fetch(group_id, member_id, member_epoch)?;
+            let view = call.node.view();
+            let is_deleted = |name: &str, id| view.image.is_deleted_topic(name, id);
+            let Some(topics) = topics else {
+                coordinator.start_added_partitions(group_id, now_ms, effects);
+                return Ok((coordinator.fetch_all(group_id, stable, &is_deleted), false));
+            };
+            for topic in topics {
+                coordinator.start_added_partitions_of(group_id, &topic.name, now_ms, effects);
+            }
+            let may_miss_partitions = coordinator.may_miss_partitions(group_id, topics, &is_deleted);
+            Ok::<_, Error>((coordinator.fetch(group_id, topics, stable, &is_deleted), may_miss_partitions))
+        })
+    };
+    let (found, may_miss_partitions) = read().await??;
+    if !may_miss_partitions {
+        return Ok(found);
+    }
+    // The client may know added partitions from a broker with newer metadata. Without an offset, it would start
+    // at their end.
+    call.node.catch_up(Scope::Topics).await.map_err(|_| Error::CoordinatorLoadInProgress)?;
+    let (found, _) = read().await??;
     Ok(found)
 }
 

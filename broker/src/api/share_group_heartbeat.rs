@@ -7,7 +7,7 @@ use milena_coordinators::groups::{
     consumer::{Heartbeat, HeartbeatResponse, Refusal},
     share::HeartbeatRequest,
 };
-use milena_coordinators_io::{Coordinators, show_topics};
+use milena_coordinators_io::Coordinators;
 use milena_protocol::messages::{
     ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse,
     share_group_heartbeat_response::{Assignment, TopicPartitions},
@@ -63,7 +63,6 @@ async fn process_heartbeat(
     // Heartbeats are processed even while `__consumer_offsets` is not writable, so that sessions do not
     // expire.
     let heard = coordinators.groups.with(&group_id, |coordinator, now_ms, effects| {
-        show_topics(coordinator, &call.node);
         call.admit_group(coordinator, &group_id);
         coordinator.share_heartbeat(member, token, now_ms, effects);
     });

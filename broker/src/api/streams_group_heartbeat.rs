@@ -14,7 +14,7 @@ use milena_coordinators::groups::{
     log::streams::Topology,
     streams::{HeartbeatRequest, HeartbeatResponse},
 };
-use milena_coordinators_io::{Coordinators, show_topics};
+use milena_coordinators_io::Coordinators;
 use milena_crds::names;
 use milena_mirror_io::{Mirrors, coordinators::proxied_response};
 use milena_protocol::messages::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
@@ -129,7 +129,6 @@ async fn process_heartbeat(
     // Use `groups.with`, because `groups.ask` fails while `__consumer_offsets` has too few in-sync replicas.
     // Heartbeats must be processed even then, or the members' sessions would expire.
     let heard = coordinators.groups.with(&group_id, |coordinator, now_ms, effects| {
-        show_topics(coordinator, &call.node);
         call.admit_group(coordinator, &group_id);
         coordinator.streams_heartbeat(request, token, now_ms, effects);
     });

@@ -3,7 +3,7 @@
 use kafka_protocol::messages::{SyncGroupRequest, SyncGroupResponse};
 use milena_auth::acl::{AclOperation, AclResourceType};
 use milena_coordinators::groups::{Error, Response, classic::SyncRequest};
-use milena_coordinators_io::{Coordinators, show_topics};
+use milena_coordinators_io::Coordinators;
 use milena_mirror_io::{Mirrors, coordinators::proxied_response};
 
 use super::{
@@ -49,7 +49,6 @@ pub(crate) async fn handle(
     let assigned = coordinators
         .groups
         .ask(&group_id, |coordinator, token, now_ms, effects| {
-            show_topics(coordinator, &call.node);
             coordinator.sync(request, token, now_ms, effects);
         })
         .await;

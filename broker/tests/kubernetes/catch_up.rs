@@ -46,6 +46,7 @@ use uuid::Uuid;
 
 use crate::scene::{Scene, wait_for};
 
+mod added_partitions;
 mod lost_states;
 
 /// Resource types of configs.

@@ -7,6 +7,10 @@ use milena_coordinators::groups::{
     Config, Migration, Timeouts, consumer::assignor::Assignor, share, streams,
 };
 use milena_crds::configs;
+use milena_node::memory::process_budgets;
+
+/// Maximum memory of the idle groups that one partition of `__consumer_offsets` keeps, in bytes.
+const MAX_IDLE_BYTES: usize = 2 << 20;
 
 /// Returns the group coordinator's config.
 pub(crate) fn of(config: &BrokerConfig) -> Config {
@@ -42,10 +46,21 @@ pub(crate) fn of(config: &BrokerConfig) -> Config {
         streams: streams_settings(config),
         offset_metadata_max_bytes: config.offset_metadata_max_bytes,
         offsets_retention_ms: config.offsets_retention_minutes.saturating_mul(60_000),
+        max_idle_bytes: max_idle_bytes(config, process_budgets().state_bytes()),
         // Check for expired offsets at most once per second, because each check scans all groups.
         offsets_retention_check_interval_ms: millis(config.offsets_retention_check).max(1_000),
         offset_commit_timeout_ms: millis(config.offsets_commit_timeout),
     }
+}
+
+/// Returns the size up to which one partition keeps idle groups, or `None` if the user has chosen a retention.
+/// All partitions together use at most half of `budget_bytes`, so that idle groups never lock out new ones.
+fn max_idle_bytes(config: &BrokerConfig, budget_bytes: Option<usize>) -> Option<usize> {
+    if config.values.all().contains_key("offsets.retention.minutes") {
+        return None;
+    }
+    let partitions = usize::try_from(config.offsets_topic_partitions).unwrap_or(1).max(1);
+    Some(budget_bytes.map_or(MAX_IDLE_BYTES, |bytes| MAX_IDLE_BYTES.min(bytes / 2 / partitions)))
 }
 
 fn streams_settings(config: &BrokerConfig) -> streams::Config {

@@ -8,12 +8,12 @@ use milena_config::BrokerConfig;
 use milena_control::cluster::SHARE_VERSION;
 use milena_coordinators::{Machine, groups};
 use milena_crds::partition::PartitionKey;
-use milena_node::memory::ClientState;
+use milena_node::{memory::ClientState, node::Node};
 use tokio::sync::{oneshot, watch};
 
 use super::{
-    Coordinators, GroupCoordinator, Shards, ShareCoordinator, TransactionCoordinator, events, follow,
-    group_config, shard::Shard,
+    Coordinators, GroupCoordinator, Shards, ShareCoordinator, TransactionCoordinator, added_partitions,
+    events, follow, group_config, shard::Shard, share_jobs, topics::show_topics,
 };
 
 /// All kinds of coordinators. This table drives FindCoordinator, loading, and the reporting of unreadable
@@ -100,6 +100,9 @@ pub trait HostedMachine:
         (request(self), None)
     }
 
+    /// Passes the current metadata to the state machine before a request.
+    fn refresh_metadata(&mut self, _node: &Node) {}
+
     /// Adapts a loaded state machine to this broker, before it serves requests.
     fn prepare(&mut self, _coordinators: &Coordinators) {}
 
@@ -132,6 +135,10 @@ impl HostedMachine for GroupCoordinator {
         (request(self), self.take_refused_group())
     }
 
+    fn refresh_metadata(&mut self, node: &Node) {
+        show_topics(self, node);
+    }
+
     fn all(coordinators: &Coordinators) -> &Shards<Self> {
         &coordinators.groups
     }
@@ -145,6 +152,9 @@ impl HostedMachine for GroupCoordinator {
     }
 
     fn run_background(coordinators: Arc<Coordinators>, shard: Arc<Shard<Self>>) -> BoxFuture<'static, ()> {
-        Box::pin(super::share_jobs::run(coordinators, shard))
+        Box::pin(async move {
+            let jobs = share_jobs::run(coordinators.clone(), shard.clone());
+            tokio::join!(jobs, added_partitions::run(&coordinators, &shard));
+        })
     }
 }

@@ -23,7 +23,7 @@ use prometheus_client::{
 };
 use tracing::debug;
 
-use super::Coordinators;
+use super::{Coordinators, clock};
 
 /// Time limit for a ListOffsets request. The next scrape retries it.
 const LOG_ENDS_TIMEOUT: Duration = Duration::from_secs(5);
@@ -88,11 +88,13 @@ impl Lags {
     }
 }
 
-/// Returns all committed offsets and their partitions. Coordinators that are still loading are skipped.
+/// Returns all committed offsets and their partitions. Coordinators that are still loading are skipped, and so are
+/// idle groups, whose growing lag would raise alerts forever.
 fn committed_offsets(coordinators: &Coordinators) -> (Vec<Committed>, HashSet<TopicPartition>) {
     let (mut all, mut partitions) = (Vec::new(), HashSet::new());
     let view = coordinators.node.view();
     let is_deleted = |name: &str, id| view.image.is_deleted_topic(name, id);
+    let now_ms = clock::now_ms();
     let shards: Vec<_> = coordinators.groups.shards.read().values().cloned().collect();
     for shard in shards {
         let mut groups = Vec::new();
@@ -100,7 +102,10 @@ fn committed_offsets(coordinators: &Coordinators) -> (Vec<Committed>, HashSet<To
         for group in groups {
             // Take the lock for one group at a time, because heartbeats need it.
             let mut topics = Vec::new();
-            shard.look(|coordinator| topics = coordinator.fetch_all(&group, false, &is_deleted));
+            shard.look(|coordinator| {
+                topics = coordinator.fetch_all(&group, false, &is_deleted);
+                topics.retain(|topic| !coordinator.is_idle_in(&group, &topic.name, now_ms));
+            });
             for fetched in topics {
                 let topic = Arc::<str>::from(fetched.name);
                 let committed = fetched.partitions.iter().filter(|partition| partition.offset >= 0);

@@ -7,6 +7,7 @@
 //! Requests run on the connection's task under the shard's lock. The records that they produce are appended
 //! to the log after the lock is released, in order, by the first thread that is ready to write them.
 
+mod added_partitions;
 mod anchors;
 mod clock;
 mod events;
@@ -64,7 +65,6 @@ pub use rewinds::{decode_rewind_request, handle_rewind_request, rewind_offsets};
 use shard::Shard;
 pub use share_jobs::MAX_CONCURRENT_SHARE_REQUESTS;
 use share_state::{RequestLimits, ShareCoordinator};
-pub use topics::show_topics;
 pub use transactions::{FIRST_PRODUCER_ID, TRANSACTIONS_TOPIC, TransactionCoordinator, new_producer_id};
 
 use milena_replicas::Partition;
@@ -141,6 +141,8 @@ pub struct Shards<M: HostedMachine> {
     settings: Mutex<Arc<BrokerConfig>>,
     /// Incremented when the coordinator of a partition is added, loaded or removed.
     changes: watch::Sender<u64>,
+    /// Notified when a topic gains partitions or is cut over from a mirror's source.
+    topic_growth: watch::Sender<()>,
 }
 
 /// The result of looking up the local coordinator of a key, such as a group id.
@@ -154,7 +156,9 @@ impl<M: HostedMachine> Shards<M> {
     fn new(peers: &Arc<Peers>) -> Self {
         let (shards, unreadable) = Default::default();
         let settings = Mutex::new(peers.node.config());
-        Self { peers: peers.clone(), shards, unreadable, settings, changes: watch::Sender::new(0) }
+        let changes = watch::Sender::new(0);
+        let topic_growth = watch::Sender::new(());
+        Self { peers: peers.clone(), shards, unreadable, settings, changes, topic_growth }
     }
 
     /// Runs `action` on the coordinator of `key` and returns its result without waiting for writes.
@@ -178,6 +182,7 @@ impl<M: HostedMachine> Shards<M> {
         action: impl FnOnce(&mut M, i64, &mut EffectsOf<M>) -> T,
     ) -> Result<T, Unavailable> {
         let (result, refused) = shard.act(|machine, now_ms, effects| {
+            machine.refresh_metadata(&self.peers.node);
             machine.within_budget(|machine| action(machine, now_ms, effects))
         })?;
         if let Some(group) = refused {

@@ -2,7 +2,7 @@
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
-use milena_control::cluster::ClusterImage;
+use milena_control::cluster::{ClusterImage, Topic};
 use milena_coordinators::DeletedTopic;
 use milena_replicas::{Partition, View};
 use tokio::{
@@ -12,7 +12,9 @@ use tokio::{
 use tracing::{error, info};
 use uuid::Uuid;
 
-use super::{Coordinators, HostedMachine, Shards, load::load, shard::Shard};
+use super::{
+    Coordinators, HostedMachine, Shards, added_partitions::outdates_offsets, load::load, shard::Shard,
+};
 
 /// Delay before another attempt to load an unreadable log.
 const UNREADABLE_LOG_RETRY_DELAY: Duration = Duration::from_secs(30);
@@ -61,7 +63,11 @@ impl Follower {
         let view = coordinators.node.view();
         M::all(coordinators).apply_config();
         Self::follow_leaders::<M>(coordinators, &view);
-        self.follow_deletions::<M>(coordinators, &view.image);
+        let (changed, gone) = self.image.differences(&view.image);
+        if changed.iter().any(|topic| outdates_offsets(&self.image, topic)) {
+            M::all(coordinators).topic_growth.send_replace(());
+        }
+        self.follow_deletions::<M>(coordinators, &view.image, gone);
     }
 
     /// Keeps exactly one coordinator for each partition that this broker leads, in the partition's current
@@ -98,8 +104,12 @@ impl Follower {
     }
 
     /// Removes the coordinator state of topics whose deletion the control plane has recorded.
-    fn follow_deletions<M: HostedMachine>(&mut self, coordinators: &Coordinators, image: &Arc<ClusterImage>) {
-        let (_, gone) = self.image.differences(image);
+    fn follow_deletions<M: HostedMachine>(
+        &mut self,
+        coordinators: &Coordinators,
+        image: &Arc<ClusterImage>,
+        gone: Vec<Arc<Topic>>,
+    ) {
         let missing = |name: &Arc<str>| MissingTopic { name: name.clone(), is_soft_deleted: false };
         self.missing.extend(gone.into_iter().map(|topic| (topic.id, missing(&topic.name))));
         self.image = image.clone();

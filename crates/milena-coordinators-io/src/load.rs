@@ -133,6 +133,7 @@ mod tests {
             commit_timestamp_ms: 0,
             expire_timestamp_ms: None,
             topic_id: None,
+            partition_count: None,
         };
         Record::Offset { key, value: Some(value) }
     }

@@ -11,7 +11,7 @@ use milena_coordinators::{
 use tracing::warn;
 use uuid::Uuid;
 
-use super::{Coordinators, GroupCoordinator, shard::Shard, show_topics};
+use super::{Coordinators, GroupCoordinator, shard::Shard, topics::show_topics};
 
 /// Maximum number of concurrent share coordinator requests per group.
 pub const MAX_CONCURRENT_SHARE_REQUESTS: usize = 256;

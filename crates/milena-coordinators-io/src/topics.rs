@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use milena_control::cluster::ClusterImage;
+use milena_control::cluster::{self, ClusterImage};
 use milena_coordinators::groups::consumer::{Topic, Topics};
 use milena_crds::names::is_internal;
 use milena_node::node::Node;
@@ -12,11 +12,16 @@ use super::GroupCoordinator;
 
 /// Updates a group coordinator's list of topics from the current metadata image. Call it under the
 /// coordinator's lock, so that a concurrent call cannot overwrite a newer image with an older image.
-pub fn show_topics(coordinator: &mut GroupCoordinator, node: &Node) {
+pub(crate) fn show_topics(coordinator: &mut GroupCoordinator, node: &Node) {
     let image = node.view().image.clone();
     // The memory address identifies the metadata image. The coordinator keeps the image alive, so no newer
     // image can reuse the address.
     coordinator.update_topics(Arc::as_ptr(&image).addr(), || Arc::new(ImageTopics(image)));
+}
+
+/// Returns whether a mirror currently copies any partition of the topic.
+pub(crate) fn is_mirrored(topic: &cluster::Topic) -> bool {
+    topic.mirror.is_some() && topic.partitions.iter().flatten().any(|state| state.mirror.is_some())
 }
 
 struct ImageTopics(Arc<ClusterImage>);
@@ -40,5 +45,18 @@ impl Topics for ImageTopics {
     /// Skips internal topics, which must be subscribed to by name: `.*` must not match `__consumer_offsets`.
     fn for_each_name(&self, each: &mut dyn FnMut(&str)) {
         self.0.topics.keys().filter(|name| !is_internal(name)).for_each(|name| each(name));
+    }
+
+    fn is_mirrored(&self, name: &str) -> bool {
+        self.0.topic(name).is_some_and(|topic| is_mirrored(topic))
+    }
+
+    /// Counts a soft-deleted topic, or one whose KafkaTopic is missing, as existing.
+    fn is_purged(&self, name: &str, id: Option<Uuid>) -> bool {
+        let exists = match id {
+            Some(id) => self.0.known.contains(&id),
+            None => self.0.topic(name).is_some() || self.0.has_unnamed_topics(),
+        };
+        !exists && !self.0.from_cache
     }
 }

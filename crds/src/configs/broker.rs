@@ -987,7 +987,7 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "offsets.retention.minutes",
         int(1),
         "10080",
-        "How long offsets are kept after a group became empty.",
+        "How long offsets are kept after a group became empty. If unset, the most recently active groups keep them longer.",
     )
     .high()
     .restart(),

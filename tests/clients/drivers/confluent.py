@@ -312,7 +312,7 @@ def offsets(topic, partition, at):
         consumer.close()
 
 
-def join(name, group, topics, session_ms=10000, auto_commit=True, protocol="classic", interval_ms=500):
+def join(name, group, topics, session_ms=10000, auto_commit=True, protocol="classic", interval_ms=500, reset="earliest"):
     # With `group.protocol=consumer`, the session timeout and the heartbeat interval are broker configs.
     timeouts = {"session.timeout.ms": session_ms, "heartbeat.interval.ms": interval_ms} if protocol == "classic" else {}
 
@@ -322,7 +322,7 @@ def join(name, group, topics, session_ms=10000, auto_commit=True, protocol="clas
                 **SERVER,
                 "group.id": group,
                 "client.id": name,
-                "auto.offset.reset": "earliest",
+                "auto.offset.reset": reset,
                 "enable.auto.commit": auto_commit,
                 "auto.commit.interval.ms": interval_ms,
                 "group.protocol": protocol,

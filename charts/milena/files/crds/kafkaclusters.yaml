@@ -1454,7 +1454,7 @@ spec:
                     - message: 'allowed: at least 1'
                       rule: int(self) >= 1
                   offsets.retention.minutes:
-                    description: 'How long offsets are kept after a group became empty. Default: 10080.'
+                    description: 'How long offsets are kept after a group became empty. If unset, the most recently active groups keep them longer. Default: 10080.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:

@@ -100,6 +100,12 @@ impl<R> Context<'_, R> {
     pub(crate) fn wall_clock_ms(&self) -> i64 {
         self.now_ms.saturating_add(self.ahead_ms)
     }
+
+    /// Returns the partition count to store with an offset in `topic`. A mirrored topic has none, because its
+    /// source decides where groups start.
+    pub(crate) fn partition_count(&self, topic: &str) -> Option<i32> {
+        Some(self.topics?.local_topic(topic)?.partitions)
+    }
 }
 
 /// One classic group.

@@ -37,6 +37,9 @@ pub struct Config {
     pub offset_metadata_max_bytes: usize,
     /// `offsets.retention.minutes`, in milliseconds.
     pub offsets_retention_ms: i64,
+    /// The estimated memory of the offsets that idle groups keep beyond `offsets_retention_ms`, at most, in
+    /// bytes. `None` if `offsets.retention.minutes` is set, so that all offsets expire.
+    pub max_idle_bytes: Option<usize>,
     /// `offsets.retention.check.interval.ms`.
     pub offsets_retention_check_interval_ms: i64,
     /// `offsets.commit.timeout.ms`: how long a request waits for its record to be committed.
@@ -90,6 +93,7 @@ impl Default for Config {
             streams: streams::Config::default(),
             offset_metadata_max_bytes: 4_096,
             offsets_retention_ms: 7 * 24 * 60 * 60 * 1_000,
+            max_idle_bytes: None,
             offsets_retention_check_interval_ms: 600_000,
             offset_commit_timeout_ms: 5_000,
         }
@@ -106,6 +110,9 @@ pub(crate) const MAX_PENDING_MEMBERS: usize = 10_000;
 /// Maximum number of groups per partition of `__consumer_offsets`, including groups that exist only in
 /// memory.
 pub(crate) const MAX_GROUPS: usize = 1_000_000;
+
+/// Maximum number of idle groups per partition of `__consumer_offsets` that outlast the offset retention.
+pub(crate) const MAX_IDLE_GROUPS: usize = 200;
 
 /// Maximum size of a group id, member id, instance id, client id, protocol name or protocol type. The record
 /// formats of `__consumer_offsets` use 16-bit lengths.

@@ -1,11 +1,13 @@
 //! All groups of one partition of `__consumer_offsets`.
 
+mod added_partitions;
 mod cleanup;
 mod commit_fence;
 mod consumer;
 mod copies;
 mod forced_reset;
 mod group;
+mod idle_groups;
 mod load;
 mod machine;
 mod offsets;
@@ -55,6 +57,8 @@ struct Slot<R> {
     /// Whether clients have changed offsets since the last cleanup. As in Kafka, the group then exists until
     /// the next cleanup, even without members and offsets.
     has_recent_offsets: bool,
+    /// The last wall-clock time at which this coordinator saw members in the group, or 0.
+    had_members_ms: i64,
     /// Set when a reset or a rewind removes members, until a member commits.
     fence: Option<Box<CommitFence>>,
     /// The group's estimated memory in bytes, as counted in [`Coordinator::memory_bytes`].
@@ -73,6 +77,7 @@ impl<R> Slot<R> {
             last_write: None,
             copied: None,
             has_recent_offsets: false,
+            had_members_ms: 0,
             fence: None,
             bytes: 0,
         })
@@ -424,6 +429,9 @@ impl<R> Coordinator<R> {
         let slot = self.groups.get_mut(group_id)?;
         let topics = self.topics.as_ref();
         let mut cx = Context { config: &self.config, now_ms, ahead_ms: self.ahead_ms, topics, out: &mut out };
+        if slot.group.has_members() {
+            slot.had_members_ms = cx.wall_clock_ms();
+        }
         let result = action(slot, &mut cx);
         // Handle deadlines that are already due, such as that of a rebalance without an initial delay.
         if slot.wake_at_ms() <= now_ms {

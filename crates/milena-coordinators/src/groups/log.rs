@@ -1,4 +1,4 @@
-//! The records of `__consumer_offsets`, byte for byte as Kafka writes them.
+//! The records of `__consumer_offsets`, in Kafka's formats. A committed offset has one additional tagged field.
 //!
 //! A key starts with a 16-bit version that identifies the record type: 0 and 1 for a committed offset, 2 for
 //! a classic group, 3 to 8 and 16 for a consumer-protocol group, 10 to 15 for a share group, and 17 and above

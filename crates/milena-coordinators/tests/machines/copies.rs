@@ -333,6 +333,33 @@ fn heartbeat_timed_out_during_cutover_can_be_retried() {
 }
 
 #[test]
+fn copied_group_gets_no_offsets_in_added_partitions() {
+    for is_cut_over in [false, true] {
+        let mut group = Mirrored::new(false);
+        group.act(0);
+        let value = Some(OffsetValue {
+            offset: 5,
+            leader_epoch: -1,
+            metadata: String::new(),
+            commit_timestamp_ms: 0,
+            expire_timestamp_ms: None,
+            topic_id: None,
+            partition_count: None,
+        });
+        let changes = vec![OffsetChange { topic: "a".into(), partition: 0, replaces: None, value }];
+        let here = group.coordinator(true);
+        here.act(|here, now_ms, effects| here.copy_offsets("g", changes, 0, now_ms, effects));
+        settle(here);
+        if is_cut_over {
+            here.act(|here, now_ms, effects| here.resume_copy("g", now_ms, effects));
+        }
+        here.coordinator.update_topics(2, || Arc::new(TopicList([("a".to_owned(), PARTITIONS + 1)].into())));
+        here.act(|here, now_ms, effects| here.start_added_partitions("g", now_ms, effects));
+        assert_eq!(here.coordinator.committed("g").count(), 1 + usize::from(is_cut_over));
+    }
+}
+
+#[test]
 fn source_offset_does_not_overwrite_newer_local_commit() {
     let mut here = world();
     let mut copy = |offset: Option<i64>, replaces| {
@@ -343,6 +370,7 @@ fn source_offset_does_not_overwrite_newer_local_commit() {
             commit_timestamp_ms: 0,
             expire_timestamp_ms: None,
             topic_id: None,
+            partition_count: None,
         });
         let changes = vec![OffsetChange { topic: "a".into(), partition: 0, replaces, value }];
         here.act(|here, now_ms, effects| here.copy_offsets("g", changes, 0, now_ms, effects));

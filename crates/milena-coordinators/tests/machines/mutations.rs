@@ -7,13 +7,14 @@ use milena_test_support::mutate::{Random, cases, mutate};
 
 fn samples() -> Vec<(Vec<u8>, Vec<u8>)> {
     let key = OffsetKey { group_id: "group".into(), topic: "topic".into(), partition: 3 };
-    let offset = |expire_timestamp_ms, topic_id| OffsetValue {
+    let offset = |expire_timestamp_ms, topic_id: Option<uuid::Uuid>| OffsetValue {
         offset: 1234,
         leader_epoch: 5,
         metadata: "metadata".to_owned(),
         commit_timestamp_ms: 1_700_000_000_000,
         expire_timestamp_ms,
         topic_id,
+        partition_count: topic_id.and(Some(4)),
     };
     let member = |number: u8| MemberValue {
         member_id: format!("member-{number}"),

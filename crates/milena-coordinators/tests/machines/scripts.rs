@@ -18,8 +18,10 @@
 //!
 //! An offset commit with `producer=N` belongs to that producer's transaction until `end N commit` or
 //! `end N abort`.
+//!
+//! `topic t 4` makes `t` the cluster's only topic, with 4 partitions. The group is `g`, unless a line has `group=`.
 
-use std::{collections::HashMap, fmt::Write as _};
+use std::{collections::HashMap, fmt::Write as _, sync::Arc};
 
 use bytes::Bytes;
 use milena_coordinators::{
@@ -29,6 +31,7 @@ use milena_coordinators::{
         classic::{
             HeartbeatRequest, JoinRequest, JoinResponse, LeavingMember, Protocol, SyncRequest, SyncResponse,
         },
+        consumer::{Topic, Topics},
         offsets::{CommitPartition, CommitRequest, CommitTopic, DeleteOffsetsRequest, FetchTopic},
     },
     transactions::{Marker, Producer},
@@ -57,7 +60,28 @@ scripts! {
     offsets
     transactions
     expiry
+    idle_groups
+    added_partitions
     moving
+}
+
+#[test]
+fn only_the_200_most_recently_active_idle_groups_are_kept() {
+    let mut script = Script::new();
+    script.step("set retention=1000 check=5000 idle_bytes=10000000");
+    for number in 0..230 {
+        script.step(&format!("commit a - -1 t/0=1 group=idle-{number:03} time={number}"));
+    }
+    // Groups that are still within their retention take no idle group's place.
+    script.step("commit a - -1 t/0=1 group=recent time=4500");
+    script.step("commit a - -1 t/1=1 group=recent time=900");
+    script.step("at 5000");
+    let mut listed: Vec<_> = script.world.coordinator.list().map(|group| group.group_id).collect();
+    listed.sort_unstable();
+    let mut expected: Vec<_> = (30..230).map(|number| format!("idle-{number:03}")).collect();
+    expected.push("recent".to_owned());
+    assert_eq!(listed, expected);
+    assert_eq!(script.step("fetch all group=recent"), "t/0=1, t/1=1");
 }
 
 fn run(text: &str) {
@@ -82,6 +106,33 @@ struct Script {
     world: World<String>,
     joins: u128,
     hold: bool,
+    topic: Option<Arc<OnlyTopic>>,
+}
+
+/// A cluster with one topic.
+#[derive(Debug)]
+struct OnlyTopic {
+    name: String,
+    topic: Topic,
+    is_mirrored: bool,
+}
+
+impl Topics for OnlyTopic {
+    fn topic(&self, name: &str) -> Option<Topic> {
+        (name == self.name).then_some(self.topic)
+    }
+
+    fn name(&self, id: Uuid) -> Option<Arc<str>> {
+        (id == self.topic.id).then(|| self.name.as_str().into())
+    }
+
+    fn for_each_name(&self, each: &mut dyn FnMut(&str)) {
+        each(&self.name);
+    }
+
+    fn is_mirrored(&self, _name: &str) -> bool {
+        self.is_mirrored
+    }
 }
 
 /// The words of a line: positional arguments and `key=value` options.
@@ -110,6 +161,10 @@ impl<'a> Words<'a> {
         self.get(name).map_or(default, |text| text.parse().expect("a number"))
     }
 
+    fn group(&self) -> &'a str {
+        self.get("group").unwrap_or(GROUP)
+    }
+
     fn int(&self, name: &str, default: i64) -> i32 {
         i32::try_from(self.number(name, default)).unwrap()
     }
@@ -118,14 +173,20 @@ impl<'a> Words<'a> {
 impl Script {
     fn new() -> Self {
         let config = Config { initial_rebalance_delay_ms: 0, ..Config::default() };
-        Self { world: World::new(config), joins: 0, hold: false }
+        Self { world: World::new(config), joins: 0, hold: false, topic: None }
     }
 
     fn step(&mut self, command: &str) -> String {
         let words = Words::new(command);
+        if let Some(topic) = self.topic.clone() {
+            self.world.coordinator.update_topics(Arc::as_ptr(&topic).addr(), || topic);
+        }
         let direct = match words.by_place.remove_first() {
             ("set", _) => self.set(&words),
             ("at", rest) => self.advance(rest[0]),
+            ("topic", rest) => self.set_topic(rest, &words),
+            ("idle", rest) => self.is_idle(rest[0]),
+            ("lagging", rest) => self.is_lagging(rest[0]),
             ("join", rest) => self.join(rest[0], &words),
             ("sync", rest) => self.sync(rest, &words),
             ("beat", rest) => self.beat(rest, &words),
@@ -163,9 +224,32 @@ impl Script {
             max_size: usize::try_from(words.number("max_size", i64::MAX)).unwrap(),
             offsets_retention_ms: words.number("retention", defaults.offsets_retention_ms),
             offsets_retention_check_interval_ms: words.number("check", i64::MAX),
+            max_idle_bytes: words.get("idle_bytes").map(|text| text.parse().unwrap()),
             ..defaults
         });
+        self.topic = None;
+        self.hold = false;
+        self.joins = 0;
         None
+    }
+
+    fn set_topic(&mut self, rest: &[&str], words: &Words<'_>) -> Option<String> {
+        let topic =
+            Topic { id: topic_id(words).unwrap_or(Uuid::max()), partitions: rest[1].parse().unwrap() };
+        let is_mirrored = words.get("mirrored").is_some();
+        self.topic = Some(Arc::new(OnlyTopic { name: rest[0].to_owned(), topic, is_mirrored }));
+        None
+    }
+
+    fn is_idle(&self, topic: &str) -> Option<String> {
+        Some(self.world.coordinator.is_idle_in(GROUP, topic, self.world.now_ms).to_string())
+    }
+
+    /// Returns whether a fetch of this partition needs newer metadata.
+    fn is_lagging(&self, text: &str) -> Option<String> {
+        let (name, partition, _) = topic_partition(text);
+        let topics = [FetchTopic { name, partitions: vec![partition] }];
+        Some(self.world.coordinator.may_miss_partitions(GROUP, &topics, &|_, _| false).to_string())
     }
 
     fn advance(&mut self, to: &str) -> Option<String> {
@@ -263,7 +347,7 @@ impl Script {
             CommitTopic { name: topic, topic_id: topic_id(words), partitions: vec![partition] }
         };
         let request = CommitRequest {
-            group_id: GROUP.to_owned(),
+            group_id: words.group().to_owned(),
             member_id: expand_member_id(rest[1].trim_matches('-')),
             generation_id: rest[2].parse().unwrap(),
             group_instance_id: words.get("inst").map(str::to_owned),
@@ -274,6 +358,7 @@ impl Script {
         let token = rest[0].to_owned();
         let producer = words.get("producer").map(producer);
         self.world.act(|coordinator, now, effects| match producer {
+            None if words.get("force").is_some() => _ = coordinator.force_reset(request, token, now, effects),
             None => coordinator.commit(request, token, now, effects),
             Some(producer) => {
                 coordinator.commit_in_transaction(request, producer, Guard::Epoch, token, now, effects);
@@ -292,17 +377,19 @@ impl Script {
     }
 
     fn fetch(&mut self, rest: &[&str], words: &Words<'_>) -> Option<String> {
+        let group = words.group();
+        self.world.act(|coordinator, now, effects| coordinator.start_added_partitions(group, now, effects));
         let stable = words.get("stable").is_some();
         let is_deleted = |_: &str, id| topic_id(words).is_some_and(|current| current != id);
         let fetched = match rest {
-            ["all"] => self.world.coordinator.fetch_all(GROUP, stable, &is_deleted),
+            ["all"] => self.world.coordinator.fetch_all(group, stable, &is_deleted),
             _ => {
                 let topic = |text: &&str| {
                     let (name, partition, _) = topic_partition(text);
                     FetchTopic { name, partitions: vec![partition] }
                 };
                 let topics: Vec<_> = rest.iter().map(topic).collect();
-                self.world.coordinator.fetch(GROUP, &topics, stable, &is_deleted)
+                self.world.coordinator.fetch(group, &topics, stable, &is_deleted)
             }
         };
         let mut formatted = Vec::new();

@@ -18,7 +18,7 @@ use kafka_protocol::{
 use milena_admin::{Connection, Error, KafkaError, Resource};
 use milena_control::cluster::{ClusterImage, Topic};
 use milena_coordinators::groups::{self, Response};
-use milena_coordinators_io::{GroupCoordinator, show_topics};
+use milena_coordinators_io::GroupCoordinator;
 use milena_crds::mirror::{MirrorIssue, Phase};
 use milena_mirror::coordinators::Stage;
 use milena_reasons::Reason;
@@ -299,7 +299,6 @@ impl CoordinatorLink {
             let changed =
                 self.relay.coordinators.groups.ask(group_id, |coordinator, token, now_ms, effects| {
                     if self.stage().accepts_source_state() {
-                        show_topics(coordinator, &self.relay.node);
                         change(coordinator, token, now_ms, effects);
                     }
                 });

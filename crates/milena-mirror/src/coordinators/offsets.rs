@@ -67,6 +67,7 @@ impl OffsetFollower {
                     commit_timestamp_ms: time_of_day_ms,
                     expire_timestamp_ms: None,
                     topic_id: None,
+                    partition_count: None,
                 };
                 changes.push(change(place, Some(value)));
             }

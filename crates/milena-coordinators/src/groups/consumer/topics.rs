@@ -13,6 +13,16 @@ pub trait Topics: Debug + Send + Sync {
 
     /// Calls `each` with the name of every topic.
     fn for_each_name(&self, each: &mut dyn FnMut(&str));
+
+    /// Returns whether a mirror currently copies the topic from its source cluster.
+    fn is_mirrored(&self, _name: &str) -> bool {
+        false
+    }
+
+    /// Returns whether the topic that had this name, and this id if it is known, is deleted permanently.
+    fn is_purged(&self, name: &str, id: Option<Uuid>) -> bool {
+        self.topic(name).is_none_or(|topic| id.is_some_and(|id| id != topic.id))
+    }
 }
 
 /// A topic and its partitions.
@@ -33,6 +43,13 @@ pub(crate) struct KnownTopics {
     pub(crate) image_id: usize,
     /// Incremented for each new metadata image.
     pub(crate) version: u64,
+}
+
+impl KnownTopics {
+    /// Returns the topic with the given name, unless it is mirrored.
+    pub(crate) fn local_topic(&self, name: &str) -> Option<Topic> {
+        if self.topics.is_mirrored(name) { None } else { self.topics.topic(name) }
+    }
 }
 
 /// Returns a hash that changes when a topic is created, deleted or expanded. It is 0 for no topics.

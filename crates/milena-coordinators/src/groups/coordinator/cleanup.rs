@@ -6,19 +6,27 @@ use std::sync::Arc;
 use super::offsets::tombstones;
 use super::{Coordinator, Group, Slot};
 use crate::DeletedTopic;
-use crate::groups::Effects;
 use crate::groups::classic::Context;
 use crate::groups::effects::{Completion, Event};
 use crate::groups::log::{OffsetKey, OffsetValue, Record};
+use crate::groups::offsets::ExpiryBase;
+use crate::groups::{Config, Effects};
 
 impl<R> Coordinator<R> {
     /// Deletes expired offsets, and empty groups that have no offsets left.
     pub(super) fn clean_up(&mut self, now_ms: i64, effects: &mut Effects<R>) {
         let group_ids: Vec<Arc<str>> = self.groups.keys().cloned().collect();
-        let doubted_ms = self.doubted_ms;
+        let trusted_ms = self.trusted_ms(now_ms);
+        let kept = self.idle_groups_to_keep(trusted_ms);
         for group_id in group_ids {
-            self.run(&group_id, now_ms, effects, |slot, cx| slot.clean_up(doubted_ms, cx));
+            let is_kept = kept.contains(&group_id);
+            self.run(&group_id, now_ms, effects, |slot, cx| slot.clean_up(trusted_ms, is_kept, cx));
         }
+    }
+
+    /// Returns the wall-clock time by which offsets expire. It excludes a suspected jump of the clock.
+    pub(super) fn trusted_ms(&self, now_ms: i64) -> i64 {
+        now_ms.saturating_add(self.ahead_ms).saturating_sub(self.doubted_ms)
     }
 
     /// Deletes the committed offsets of deleted topics.
@@ -62,13 +70,25 @@ impl<R> Slot<R> {
         records
     }
 
-    fn clean_up(&mut self, doubted_ms: i64, cx: &mut Context<'_, R>) {
+    /// Returns the start of the offset retention period, or `None` while offsets must not expire.
+    pub(super) fn expiry_base(&self) -> Option<ExpiryBase> {
+        if self.copied.is_some() { None } else { self.group.expiry_base() }
+    }
+
+    /// Returns the partitions whose offsets are past their retention, or `None` while offsets must not expire.
+    pub(super) fn past_retention(&self, config: &Config, trusted_ms: i64) -> Option<Vec<(Arc<str>, i32)>> {
+        let base = self.expiry_base()?;
+        let is_subscribed = |topic: &str| self.group.is_subscribed_to(topic);
+        Some(self.offsets.expired(base, trusted_ms, config.offsets_retention_ms, is_subscribed))
+    }
+
+    /// Expires offsets, and deletes the group if none remain. `is_kept` marks an idle group that keeps its place.
+    fn clean_up(&mut self, trusted_ms: i64, is_kept: bool, cx: &mut Context<'_, R>) {
         self.has_recent_offsets = false;
-        let Some(base) = self.group.expiry_base().filter(|_| self.copied.is_none()) else { return };
-        let retention_ms = cx.config.offsets_retention_ms;
-        let trusted_ms = cx.wall_clock_ms().saturating_sub(doubted_ms);
-        let expired =
-            self.offsets.expired(base, trusted_ms, retention_ms, |topic| self.group.is_subscribed_to(topic));
+        let Some(mut expired) = self.past_retention(cx.config, trusted_ms) else { return };
+        if is_kept {
+            expired.retain(|(topic, partition)| self.keepable_offset(topic, *partition, cx.topics).is_none());
+        }
         let all = expired.len() == self.offsets.iter().count() && !self.offsets.has_undecided();
         if !expired.is_empty() {
             let group_id = self.group.group_id().to_string();

@@ -338,9 +338,12 @@ impl<R> Slot<R> {
             self.delete(None, cx);
         } else if !changes.is_empty() {
             let records = changes.into_iter().map(|OffsetChange { topic, partition, value, .. }| {
+                let partition_count = cx.partition_count(&topic);
+                let value = value.map(|value| OffsetValue { partition_count, ..value });
                 Record::Offset { key: OffsetKey { group_id: group_id.clone(), topic, partition }, value }
             });
-            cx.out.write(group_id.clone(), records.collect(), Completion::None);
+            let records = records.collect();
+            cx.out.write(group_id.clone(), records, Completion::None);
         }
         cx.out.reply_when_committed(&group_id, token, Response::Copied(outcome));
     }

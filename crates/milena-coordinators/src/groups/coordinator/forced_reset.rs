@@ -19,6 +19,7 @@ impl<R> Coordinator<R> {
             effects.replies.push((token, Response::Commit(Err(error))));
             return false;
         }
+        self.prepare_commit(&request, now_ms, effects);
         let group_id = request.group_id.clone();
         self.run(&group_id, now_ms, effects, |slot, cx| {
             slot.remove_members("its offsets were reset", cx);

@@ -91,6 +91,18 @@ impl<R> Group<R> {
         }
     }
 
+    pub(super) fn has_members(&self) -> bool {
+        self.validate_delete() == Err(Error::NonEmptyGroup)
+    }
+
+    /// Returns whether a member has ever joined. Otherwise the group only stores offsets.
+    pub(super) fn has_had_members(&self) -> bool {
+        match self {
+            Self::Classic(group) => !group.protocol_type().is_empty(),
+            Self::Consumer(_) | Self::Share(_) | Self::Streams(_) => true,
+        }
+    }
+
     pub(super) fn expiry_base(&self) -> Option<ExpiryBase> {
         either!(self, expiry_base())
     }

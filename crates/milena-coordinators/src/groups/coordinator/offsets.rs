@@ -34,6 +34,7 @@ impl<R> Coordinator<R> {
         if let Err(error) = admitted {
             return effects.replies.push((token, Response::Commit(Err(error))));
         }
+        self.prepare_commit(&request, now_ms, effects);
         let group_id = request.group_id.clone();
         self.run(&group_id, now_ms, effects, |slot, cx| slot.commit(request, token, cx));
     }
@@ -178,6 +179,8 @@ impl<R> Coordinator<R> {
         if let Err(error) = valid {
             return effects.replies.push((token, Response::DeleteOffsets(Err(error))));
         }
+        // Otherwise a partition that was just added could get offset 0 after this deletion.
+        self.start_added_partitions(&request.group_id, now_ms, effects);
         self.run(&request.group_id, now_ms, effects, |slot, cx| {
             slot.delete_offsets(&request.topics, token, cx);
         });
@@ -200,6 +203,7 @@ impl<R> Slot<R> {
         let mut outcome = Vec::with_capacity(request.topics.len());
         for topic in request.topics {
             let name: Arc<str> = topic.name.as_str().into();
+            let partition_count = cx.partition_count(&name);
             let mut partitions = Vec::with_capacity(topic.partitions.len());
             for partition in topic.partitions {
                 let error = check_metadata(partition.metadata.as_deref(), cx.config).err();
@@ -213,6 +217,7 @@ impl<R> Slot<R> {
                     let value = OffsetValue {
                         expire_timestamp_ms,
                         topic_id: topic.topic_id,
+                        partition_count,
                         ..offset_value(partition, cx.wall_clock_ms())
                     };
                     records.push(Record::Offset { key, value: Some(value) });
@@ -275,6 +280,7 @@ fn offset_value(partition: CommitPartition, wall_clock_ms: i64) -> OffsetValue {
         commit_timestamp_ms: partition.commit_timestamp_ms.unwrap_or(wall_clock_ms),
         expire_timestamp_ms: None,
         topic_id: None,
+        partition_count: None,
     }
 }
 

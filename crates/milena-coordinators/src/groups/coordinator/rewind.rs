@@ -26,11 +26,10 @@ impl<R> Coordinator<R> {
                 // ahead of the committed offset.
                 let committed = slot.offsets.get(&key.topic, key.partition);
                 let offset = committed.map_or(log.kept.start, |it| it.value.offset.min(log.kept.end));
-                let record_offset = committed.map_or(-1, |it| it.record_offset);
                 rewound.push((key.clone(), old.offset, offset));
                 let value = Some(OffsetValue { offset, leader_epoch: -1, ..old });
                 // Serve the new offset at once, because too few replicas may be left to commit it.
-                slot.offsets.apply(&key, value.clone(), record_offset);
+                slot.offsets.apply_early(&key, value.clone());
                 // Unlike the clients of newer protocols, a classic member may not check leader epochs. It would
                 // keep its position and commit it again.
                 if matches!(&slot.group, Group::Classic(group) if group.is_subscribed_to(&key.topic)) {

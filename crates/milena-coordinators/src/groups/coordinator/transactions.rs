@@ -27,6 +27,7 @@ impl<R> Coordinator<R> {
             let error = if is_unknown { Error::IllegalGeneration } else { error };
             return effects.replies.push((token, Response::Commit(Err(error))));
         }
+        self.prepare_commit(&request, now_ms, effects);
         let group_id = request.group_id.clone();
         self.run(&group_id, now_ms, effects, |slot, cx| {
             slot.commit(request, token, cx);

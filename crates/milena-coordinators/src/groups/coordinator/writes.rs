@@ -1,6 +1,6 @@
 //! Pending writes and their completion.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, HashSet, VecDeque};
 use std::sync::Arc;
 
 use super::{Coordinator, Group};
@@ -51,6 +51,14 @@ impl<R> Writes<R> {
         self.pending.values().flat_map(|write| {
             write.offsets.iter().map(|(_, key, value)| (key, value.as_ref(), write.part.is_some()))
         })
+    }
+
+    /// Returns the partitions of `topic` in which a pending write deletes the group's offset.
+    pub(super) fn deleted_partitions(&self, group_id: &str, topic: &str) -> HashSet<i32> {
+        let writes = self.pending.values().filter(|write| *write.group_id == *group_id);
+        let offsets = writes.flat_map(|write| &write.offsets);
+        let tombstones = offsets.filter(|(_, key, value)| value.is_none() && *key.topic == *topic);
+        tombstones.map(|(_, key, _)| key.partition).collect()
     }
 
     pub(super) fn next_deadline(&self) -> i64 {

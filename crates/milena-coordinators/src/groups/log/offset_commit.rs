@@ -49,18 +49,24 @@ pub struct OffsetValue {
     pub expire_timestamp_ms: Option<i64>,
     /// The topic's id, if it was known (KIP-848, OffsetCommit 10).
     pub topic_id: Option<Uuid>,
+    /// The topic's partition count, as far as the coordinator has accounted for it. Later partitions were added
+    /// after this commit. Kafka and earlier releases ignore the field, and do not write it.
+    pub partition_count: Option<i32>,
 }
 
-/// The only version of `OffsetCommitValue` with an expiry timestamp. It has no leader epoch or topic id.
+/// The only version of `OffsetCommitValue` with an expiry timestamp. It has no leader epoch or tagged fields.
 const WITH_EXPIRY: i16 = 1;
 const LATEST: i16 = 4;
 const TOPIC_ID_TAG: u32 = 0;
 const TOPIC_ID_BYTES: u32 = 16;
+/// Milena's own tagged field. Kafka numbers its fields from 0.
+const PARTITION_COUNT_TAG: u32 = 0x2d01;
+const PARTITION_COUNT_BYTES: u32 = 4;
 
 impl OffsetValue {
     /// Encodes version 4, or version 1 if the offset has an expiry timestamp, as Kafka 4.3 does.
     pub(super) fn encode(&self) -> Result<Vec<u8>, EncodeError> {
-        let mut out = Vec::with_capacity(48);
+        let mut out = Vec::with_capacity(56);
         if let Some(expire_timestamp_ms) = self.expire_timestamp_ms {
             put_i16(&mut out, WITH_EXPIRY);
             put_i64(&mut out, self.offset);
@@ -74,14 +80,17 @@ impl OffsetValue {
         put_i32(&mut out, self.leader_epoch);
         put_compact_string(&mut out, &self.metadata)?;
         put_i64(&mut out, self.commit_timestamp_ms);
-        match self.topic_id {
-            Some(topic_id) if !topic_id.is_nil() => {
-                put_varint(&mut out, 1);
-                put_varint(&mut out, TOPIC_ID_TAG);
-                put_varint(&mut out, TOPIC_ID_BYTES);
-                out.extend_from_slice(topic_id.as_bytes());
-            }
-            _ => put_varint(&mut out, 0),
+        let topic_id = self.topic_id.filter(|id| !id.is_nil());
+        put_varint(&mut out, u32::from(topic_id.is_some()) + u32::from(self.partition_count.is_some()));
+        if let Some(topic_id) = topic_id {
+            put_varint(&mut out, TOPIC_ID_TAG);
+            put_varint(&mut out, TOPIC_ID_BYTES);
+            out.extend_from_slice(topic_id.as_bytes());
+        }
+        if let Some(count) = self.partition_count {
+            put_varint(&mut out, PARTITION_COUNT_TAG);
+            put_varint(&mut out, PARTITION_COUNT_BYTES);
+            put_i32(&mut out, count);
         }
         Ok(out)
     }
@@ -103,10 +112,13 @@ impl OffsetValue {
         let expire_timestamp_ms =
             if version == WITH_EXPIRY { Some(reader.i64()?).filter(|at| *at != -1) } else { None };
         let mut topic_id = None;
+        let mut partition_count = None;
         if version >= 4 {
             reader.tagged_fields(|tag, field| {
-                if tag == TOPIC_ID_TAG {
-                    topic_id = Some(field.uuid()?).filter(|id| !id.is_nil());
+                match tag {
+                    TOPIC_ID_TAG => topic_id = Some(field.uuid()?).filter(|id| !id.is_nil()),
+                    PARTITION_COUNT_TAG => partition_count = Some(field.i32()?).filter(|count| *count > 0),
+                    _ => {}
                 }
                 Ok(())
             })?;
@@ -118,6 +130,7 @@ impl OffsetValue {
             commit_timestamp_ms,
             expire_timestamp_ms,
             topic_id,
+            partition_count,
         })
     }
 }

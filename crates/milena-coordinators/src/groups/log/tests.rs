@@ -52,6 +52,7 @@ fn offset_value(version: usize) -> OffsetValue {
         commit_timestamp_ms: 1_700_000_000_000,
         expire_timestamp_ms: (version == 1).then_some(1_800_000_000_000),
         topic_id: (version >= 4).then(|| Uuid::from_u128(0x0102_0304_0506_0708_090a_0b0c_0d0e_0f10)),
+        partition_count: None,
     }
 }
 
@@ -101,6 +102,7 @@ fn writes_what_kafka_writes() {
         commit_timestamp_ms: 2,
         expire_timestamp_ms: None,
         topic_id: None,
+        partition_count: None,
     };
     assert_eq!(offset(Some(bare)).value.unwrap(), hex(OFFSET_VALUE_WITHOUT_TOPIC_ID));
 
@@ -116,6 +118,19 @@ fn writes_what_kafka_writes() {
         members: Vec::new(),
     };
     assert_eq!(group(Some(empty)).value.unwrap(), hex(EMPTY_GROUP_VALUE));
+}
+
+#[test]
+fn partition_count_is_a_tagged_field_after_kafkas_fields() {
+    let value = OffsetValue { partition_count: Some(6), ..offset_value(4) };
+    let record = Record::Offset { key: offset_key(), value: Some(value) };
+    let mut expected = hex(OFFSET_VALUES[4]).to_vec();
+    // The number of tagged fields precedes the topic ID's tag, length and value.
+    let field_count_position = expected.len() - 19;
+    expected[field_count_position] = 2;
+    expected.extend([0x81, 0x5a, 4, 0, 0, 0, 6]);
+    assert_eq!(record.encode().unwrap().value.unwrap(), expected);
+    assert_eq!(Record::decode(&hex(OFFSET_KEY), Some(&expected)).unwrap(), record);
 }
 
 #[test]
@@ -170,6 +185,7 @@ proptest! {
             value: Some(OffsetValue {
                 offset, leader_epoch, metadata, commit_timestamp_ms, expire_timestamp_ms: None,
                 topic_id: id.filter(|id| *id != 0).map(Uuid::from_u128),
+                partition_count: None,
             }),
         };
         let written = record.encode().unwrap();

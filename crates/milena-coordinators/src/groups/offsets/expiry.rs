@@ -14,7 +14,7 @@ pub(crate) enum ExpiryBase {
 }
 
 impl ExpiryBase {
-    fn expires_ms(self, offset: &CommittedOffset, retention_ms: i64) -> i64 {
+    pub(crate) fn expires_ms(self, offset: &CommittedOffset, retention_ms: i64) -> i64 {
         let base_ms = match self {
             Self::Commit => offset.value.commit_timestamp_ms,
             Self::Since(since_ms) => since_ms,

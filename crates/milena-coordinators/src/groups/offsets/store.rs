@@ -39,6 +39,10 @@ impl Entry {
     /// quarter per commit, so that an extra commit, such as that of a Flink savepoint, does not reset it.
     fn next_interval_ms(&self, time_ms: i64) -> i64 {
         let gap = time_ms.saturating_sub(self.committed.value.commit_timestamp_ms);
+        if gap == 0 {
+            // The coordinator has written the same commit again.
+            return self.interval_ms;
+        }
         gap.max(self.interval_ms - self.interval_ms / 4).max(1)
     }
 }
@@ -102,6 +106,12 @@ impl Offsets {
         self.committed_bytes = committed_bytes;
     }
 
+    /// Serves `value` before its record is committed. The record replaces it then.
+    pub(crate) fn apply_early(&mut self, key: &OffsetKey, value: Option<OffsetValue>) {
+        let record_offset = self.get(&key.topic, key.partition).map_or(-1, |known| known.record_offset);
+        self.apply(key, value, record_offset);
+    }
+
     fn entry(&self, topic: &str, partition: i32) -> Option<&Entry> {
         self.committed.get(topic)?.get(&partition).map(|entry| &**entry)
     }
@@ -152,6 +162,11 @@ impl Offsets {
             .iter()
             .flat_map(|(topic, partitions)| partitions.keys().map(|partition| (topic.clone(), *partition)));
         committed.chain(self.in_flight.keys().cloned()).collect()
+    }
+
+    /// Returns the topics that have committed offsets.
+    pub(crate) fn topics(&self) -> impl Iterator<Item = &Arc<str>> {
+        self.committed.keys()
     }
 
     pub(crate) fn of_topic(&self, topic: &str) -> impl Iterator<Item = (i32, &CommittedOffset)> {
@@ -240,6 +255,7 @@ mod tests {
                 commit_timestamp_ms: time_ms,
                 expire_timestamp_ms: None,
                 topic_id: None,
+                partition_count: None,
             };
             offsets.apply(&key, Some(value), time_ms);
             offsets.interval_ms("orders", 0)

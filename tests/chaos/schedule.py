@@ -178,9 +178,7 @@ def complete(features):
         features = features - {"flush", "scrub"} | {"tiering"}
     if "one_zone" in features:
         features -= {"flush", "transport"}
-    # The previous release loses records with acks=1.
-    if "upgrade" not in features:
-        features.add("acks_one")
+    features.add("acks_one")
     if features & {"tiering", "transport"}:
         features.add("bucket")
     if "mirror" not in features:
@@ -191,8 +189,8 @@ def complete(features):
 
 
 def syncs_every_write(features):
-    """Returns whether no power cut may lose an acknowledged record. The previous release ignores the zones."""
-    return "flush" in features or ("one_zone" in features and "upgrade" not in features)
+    """Returns whether no power cut may lose an acknowledged record."""
+    return "flush" in features or "one_zone" in features
 
 
 def is_possible(name, features):

@@ -36,7 +36,7 @@ def test_power_fails_under_unsynced_transactions():
 
 
 def test_power_fails_under_the_default_acks_mode_in_one_zone_and_in_three():
-    plans = [plan for plan in PLANS if "acks_one" in plan.features and "flush" not in plan.features]
+    plans = [plan for plan in PLANS if "flush" not in plan.features]
     for is_one_zone in (True, False):
         chosen = [plan for plan in plans if ("one_zone" in plan.features) == is_one_zone]
         assert all(schedule.syncs_every_write(plan.features) == is_one_zone for plan in chosen)

@@ -15,7 +15,7 @@ from harness.records import Record, in_order, numbered
 pytestmark = pytest.mark.own_broker
 KILLED = released.ARCHIVES / "1-killed.tar.xz"
 # Oldest first.
-RELEASES = ["a8ec6f4", "90a49e8", "3ddcd84", "68a8b5eb", "b974200c", "b007cf3f", "7b825e21", "7e8fa368"]
+RELEASES = ["a8ec6f4", "90a49e8", "3ddcd84", "68a8b5eb", "b974200c", "b007cf3f", "7b825e21", "7e8fa368", "0ffe4ffee"]
 CODECS = ["none", "gzip", "snappy", "lz4", "zstd"]
 
 

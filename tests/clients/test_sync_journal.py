@@ -132,7 +132,8 @@ def test_previous_release_and_an_upgrade_change_no_record(start_broker, admin_of
     values = write_until_journaled(broker, "events")
     if crashes:
         broker.kill()
-        tear_last_record(broker, values)
+        # The previous release must restore this record from the journal.
+        tear_last_record(broker, values.copy())
     else:
         assert broker.stop() == 0
         assert not is_journaled(broker, values[-1])

@@ -18,7 +18,7 @@ HERE = Path(__file__).resolve().parent
 REPOSITORY = HERE.parents[1]
 RELEASE = (HERE / "release").read_text().strip()
 # Each has an upgrade step in the changelog. Empty this set when the baseline moves.
-REMOVED_COMMANDS = {"milena backup downgrade"}
+REMOVED_COMMANDS = set()
 
 
 def output(*command):

@@ -81,7 +81,7 @@ pub(crate) struct Profile {
     pub bucket_faults: u32,
     /// Number of zones, over which the brokers are spread in turn. With 0, the topic has `milena.acks.mode=kafka`.
     pub zones: usize,
-    /// Whether broker 0 ignores the zones, as during a rolling upgrade. The cluster must then only keep working.
+    /// Whether broker 0 ignores the zones, as if it missed a config change. The cluster must then only keep working.
     pub is_mixed: bool,
 }
 

@@ -147,7 +147,7 @@ impl World {
         }
     }
 
-    /// Returns whether the run guarantees protection. An etcd restore or an old broker voids the guarantee.
+    /// Returns whether the run guarantees protection. An etcd restore or a broker without the rule voids it.
     fn checks_protection(&self) -> bool {
         self.profile.zones > 0 && !self.profile.is_mixed && !self.store.was_restored()
     }

@@ -8,6 +8,7 @@ mod certificate;
 mod credentials;
 mod decide;
 mod password;
+mod replaced;
 mod restored;
 mod status;
 
@@ -41,6 +42,7 @@ use crate::watch::name_of;
 use certificate::Signer;
 use credentials::Entries;
 use decide::{Step, UserProblem};
+use replaced::ReplacedCredentials;
 
 pub(crate) use password::{jaas_config, read_password};
 
@@ -57,6 +59,7 @@ const RENEWAL_CHECK_INTERVAL: Duration = Duration::from_secs(300);
 #[derive(Default)]
 struct UsersState {
     entries: Option<Entries>,
+    replaced: ReplacedCredentials,
     /// The cluster CA, if a user needs it.
     signer: Option<Signer>,
     /// Why the credentials Secret could not be read or cleaned up in this reconcile.
@@ -171,6 +174,7 @@ async fn reconcile_all(
         |user: &KafkaUser| user.annotations().get(names::PAUSED).is_some_and(|value| value == "true");
     let is_ours = |user: &&Arc<KafkaUser>| user.metadata.deletion_timestamp.is_none() && !is_paused(user);
     let users: Vec<&Arc<KafkaUser>> = observed.users.iter().filter(is_ours).collect();
+    saved.replaced.expire(Instant::now());
     // No failed step stops a later one, and access is revoked first.
     let mut result = revoke_passwords(context, cluster, observed, saved).await;
     saved.credentials_problem = result.as_ref().err().and_then(UserProblem::of_error);
@@ -208,7 +212,8 @@ async fn revoke_passwords(
     }
     let Some(entries) = &mut saved.entries else { return Ok(()) };
     let stale = entries.stale(&observed.users, &observed.secrets);
-    entries.write(context, cluster, stale.into_iter().map(|key| (key, None)).collect()).await
+    let removals = stale.into_iter().map(|key| (key, None)).collect();
+    entries.write(context, cluster, removals, &mut saved.replaced).await
 }
 
 /// Returns each KafkaUser with its next reconcile step, except unchanged users whose password poll is not due.
@@ -257,9 +262,9 @@ async fn reconcile_batch(
     some: &[(Arc<KafkaUser>, Step)],
     saved: &mut UsersState,
 ) -> Result<(), Error> {
-    let (signer, entries) = (saved.signer.as_ref(), saved.entries.as_ref());
+    let known = &*saved;
     let work = stream::iter(some.to_vec())
-        .map(|(user, step)| reconcile_user(handle, context, cluster, user, step, signer, entries));
+        .map(|(user, step)| reconcile_user(handle, context, cluster, user, step, known));
     let results: Vec<Result<UserOutcome, Error>> = work.buffer_unordered(CONCURRENT_USERS).collect().await;
     let (mut done, mut failed) = (Vec::new(), Ok(()));
     for response in results {
@@ -271,7 +276,7 @@ async fn reconcile_batch(
     let new =
         done.iter().filter_map(|one| one.entry.clone()).map(|(key, entry)| (key, Some(entry))).collect();
     if let Some(entries) = &mut saved.entries {
-        match entries.write(context, cluster, new).await {
+        match entries.write(context, cluster, new, &mut saved.replaced).await {
             Ok(()) => {}
             // The API server rejected the write, for example because the credentials Secret has reached the 1
             // MiB limit. Report that on each user whose password was not stored.
@@ -304,8 +309,7 @@ async fn reconcile_user(
     cluster: &Owner,
     user: Arc<KafkaUser>,
     step: Step,
-    signer: Option<&Signer>,
-    entries: Option<&Entries>,
+    saved: &UsersState,
 ) -> Result<UserOutcome, Error> {
     let secrets = Secrets::new(context, &cluster.namespace);
     let owner = Owner {
@@ -320,9 +324,11 @@ async fn reconcile_user(
         Step::Invalid(problem) => Ok(Err(problem)),
         Step::RemoveSecret { uid } => secrets.delete(&user.name_any(), Some(uid)).await.map(Ok),
         Step::Password | Step::PollPassword => {
-            let known = entries.and_then(|entries| entries.get(&user.user_name()));
+            let name = user.user_name();
+            let current = saved.entries.as_ref().and_then(|entries| entries.get(&name));
+            let known: Vec<_> = current.into_iter().chain(saved.replaced.of_user(&name)).collect();
             let made =
-                password::sync_password(&secrets, &owner, &user, known, step == Step::PollPassword).await;
+                password::sync_password(&secrets, &owner, &user, &known, step == Step::PollPassword).await;
             made.map(|made| {
                 if let Some(made) = made? {
                     remember(made.secret);
@@ -331,7 +337,7 @@ async fn reconcile_user(
                 Ok(())
             })
         }
-        Step::Certificate => match &signer.ok_or(Error::Conflict)?.authority {
+        Step::Certificate => match &saved.signer.as_ref().ok_or(Error::Conflict)?.authority {
             Ok(authority) => certificate::issue(&secrets, &owner, &user, authority)
                 .await
                 .map(|issued| issued.map(remember)),

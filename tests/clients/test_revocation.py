@@ -1,10 +1,11 @@
-"""A changed or removed password ends its sessions in every interface."""
+"""A changed or removed password ends its sessions in every interface, unless it returns in time."""
 
 import base64
 import contextlib
 import http.client
 import json
 import struct
+import time
 
 import pytest
 
@@ -15,6 +16,7 @@ from test_scram_mechanisms import HANDSHAKE, alter, authenticate
 
 pytestmark = pytest.mark.own_broker
 FETCH = 1
+GRACE_SECONDS = 10
 ADMIN = {"security.protocol": "SASL_PLAINTEXT", "sasl.username": "admin", "sasl.password": "secret"}
 
 
@@ -109,13 +111,17 @@ def test_plain_user_with_one_credential_changes_their_own_password(start_broker,
     wait.until(lambda: f"SCRAM-SHA-{missing}" in admin("users"), "both credentials")
 
 
+@pytest.mark.long
 def test_open_connections_end_with_their_password(start_broker):
     broker, _, admin = start(start_broker, "PLAIN")
     with log_in(broker.bootstrap, "old") as waiting, log_in(broker.bootstrap, "secret", "admin") as bystander:
         # A Fetch 4 that would wait for an hour.
         partition = struct.pack(">i", 1) + wire.string("orders") + struct.pack(">iiqi", 1, 0, 0, 1000)
         waiting.send(FETCH, 4, struct.pack(">iiiib", -1, 3_600_000, 1, 1000, 0) + partition)
-        admin("users set ann", stdin="new")
+        with log_in(broker.bootstrap, "old") as busy:
+            admin("users set ann", stdin="new")
+            assert log_in(broker.bootstrap, "old") is None
+            wait.until(lambda: not is_served(busy), "the end of the grace period")
         with wait.until(lambda: log_in(broker.bootstrap, "new"), "the new password") as idle:
             admin("produce orders", stdin="after")
             with pytest.raises(ConnectionError):
@@ -127,6 +133,7 @@ def test_open_connections_end_with_their_password(start_broker):
         assert is_served(bystander)
 
 
+@pytest.mark.long
 def test_http_sessions_end_with_their_password_or_permission(start_broker):
     _, port, admin = start(start_broker, "SCRAM-SHA-512")
     admin("produce orders", stdin="confidential")
@@ -161,9 +168,10 @@ def test_only_a_changed_password_ends_a_session_in_kubernetes(plane):  # noqa: F
     address = f"127.0.0.1:{port + 2}"
     listener = {"name": "sasl", "port": port + 2, "authentication": {"type": "plain", "allowPlainText": True}}
     plane.apply(cluster("logins", listeners=[listener]))
-    for user in ("ann", "bob"):
-        plane.apply(resource("KafkaUser", user, cluster="logins", authentication={"type": "scram-sha-512"}))
     restart_broker(plane, "logins", port)
+
+    def create(user):
+        plane.apply(resource("KafkaUser", user, cluster="logins", authentication={"type": "scram-sha-512"}))
 
     def read(secret, key):
         return base64.b64decode(plane.kubectl("get", "secret", secret, f"-ojsonpath={{.data.{key}}}")).decode()
@@ -176,21 +184,59 @@ def test_only_a_changed_password_ends_a_session_in_kubernetes(plane):  # noqa: F
         write("bob", "password", password)
         wait.until(lambda: log_in(address, password, "bob"), "bob's password").socket.close()
 
+    def wait_for_grace_period():
+        """Changes bob's password. Once his session has ended, so have all sessions that were revoked earlier."""
+        with log_in(address, read("bob", "password"), "bob") as witness:
+            wait_for_broker(read("bob", "password") + "!")
+            wait.until(lambda: not is_served(witness), "the end of bob's session")
+
+    def recreate_user(password):
+        plane.kubectl("delete", "kafkauser/ann", "secret/ann", "--ignore-not-found")
+        wait_for_rejection(password)
+        create("ann")
+        wait.until(lambda: read("logins-credentials", "ann"), "the generated password")
+        write("ann", "password", password)
+
+    def recreate_secret(password):
+        plane.kubectl("delete", "secret", "ann")
+        wait_for_rejection(password)
+        write("ann", "password", password)
+
+    def wait_for_rejection(password):
+        def is_rejected():
+            connection = log_in(address, password)
+            return connection is None or connection.socket.close()
+
+        wait.until(is_rejected, "the rejection of the password")
+
+    for user in ("ann", "bob"):
+        create(user)
     wait.until(lambda: wait.answers(address), "the listener")
     with wait.until(lambda: log_in(address, read("ann", "password")), "ann's password") as session:
         before = json.loads(read("logins-credentials", "ann"))
         plane.kubectl("label", "secret", "ann", "team=billing")
         wait.until(lambda: json.loads(read("logins-credentials", "ann"))["secret"] != before["secret"], "the label")
         assert json.loads(read("logins-credentials", "ann"))["SCRAM-SHA-512"] == before["SCRAM-SHA-512"]
-        write("logins-credentials", "ann", "damaged")
-        wait.until(lambda: read("logins-credentials", "ann") != "damaged", "the repair")
-        wait_for_broker("first")
-        plane.kubectl("delete", "secret", "logins-credentials")
-        wait.until(lambda: read("logins-credentials", "ann"), "the new Secret")
-        wait_for_broker("second")
-        assert is_served(session)
-        write("ann", "password", "new")
-        wait.until(lambda: not is_served(session), "the end of the session")
-    with wait.until(lambda: log_in(address, "new"), "the new password") as session:
-        plane.kubectl("delete", "kafkauser", "ann")
-        wait.until(lambda: not is_served(session), "the end of the session")
+        password, longest = read("ann", "password"), 0
+        for recreate in (recreate_user, recreate_secret):
+            began = time.monotonic()
+            recreate(password)
+            wait.until(lambda: log_in(address, password), "the return of the password").socket.close()
+            longest = max(longest, time.monotonic() - began)
+            after = json.loads(read("logins-credentials", "ann"))
+            assert [after[key] == before[key] for key in ("SCRAM-SHA-256", "SCRAM-SHA-512")] == [True, True]
+        with log_in(address, password) as later:
+            write("logins-credentials", "ann", "damaged")
+            wait.until(lambda: read("logins-credentials", "ann") != "damaged", "the repair")
+            wait_for_broker("first")
+            plane.kubectl("delete", "secret", "logins-credentials")
+            wait.until(lambda: read("logins-credentials", "ann"), "the new Secret")
+            wait_for_broker("second")
+            wait_for_grace_period()
+            # On a stalled machine, the password may have returned too late for the first session.
+            assert is_served(session) or longest >= GRACE_SECONDS
+            assert is_served(later)
+            write("ann", "password", "new")
+            with wait.until(lambda: log_in(address, "new"), "the new password") as newest:
+                plane.kubectl("delete", "kafkauser", "ann")
+                wait.until(lambda: not is_served(later) and not is_served(newest), "the end of the sessions")

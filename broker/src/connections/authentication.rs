@@ -86,7 +86,7 @@ async fn until_evicted(broker: &Broker, peer: &Peer) -> io::Error {
 }
 
 /// Re-authenticates a client on an open connection. `first` is the first request of the SASL exchange, which
-/// the caller has already read. Returns false if the client disconnected.
+/// the caller has already read. Returns false if the client disconnected or its password was revoked.
 ///
 /// # Errors
 /// Authentication failed or timed out.
@@ -97,6 +97,12 @@ pub(crate) async fn reauthenticate(
     login: &mut Login,
     first: Frame,
 ) -> io::Result<bool> {
+    // Java clients never retry a failed authentication, so wait if the password may still return.
+    if let Some(password) = login.password_session()
+        && !password.wait_until_valid().await
+    {
+        return Ok(false);
+    }
     let time = broker.node.config().login_time;
     let exchanged = timeout(time, exchange(connection, reader, broker, login, Some(first))).await;
     exchanged.unwrap_or_else(|_| Err(timed_out(&time)))

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
+use std::time::Instant;
 
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
@@ -12,6 +13,7 @@ use milena_crds::{KafkaUser, names};
 use serde_json::json;
 
 use super::decide::{has_certificate, has_password};
+use super::replaced::ReplacedCredentials;
 use crate::context::Context;
 use crate::error::Error;
 use crate::ownership::Owner;
@@ -82,15 +84,20 @@ impl Entries {
         made.map(|(key, _)| key).filter(|key| !wanted.contains(*key)).cloned().collect()
     }
 
-    /// Writes all changes in one patch. A value of None removes the entry.
+    /// Writes all changes in one patch. A value of None removes the entry. Adds the previous entries to
+    /// `replaced`, even if the write fails, because it may have been applied.
     pub(crate) async fn write(
         &mut self,
         context: &Context,
         cluster: &Owner,
         changes: Vec<(String, Option<String>)>,
+        replaced: &mut ReplacedCredentials,
     ) -> Result<(), Error> {
         if changes.is_empty() {
             return Ok(());
+        }
+        for previous in changes.iter().filter_map(|(key, _)| self.by_key.get(key)) {
+            replaced.insert(previous, Instant::now());
         }
         let bytes = |text: &String| ByteString(text.clone().into_bytes());
         let data: BTreeMap<&String, Option<ByteString>> =

@@ -2,7 +2,7 @@
 
 use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt as _;
-use milena_auth::scram::updated_credentials;
+use milena_auth::scram::{is_password_for_all, updated_credentials};
 use milena_crds::KafkaUser;
 use milena_crds::credentials::{UserCredentials, entry_key};
 use milena_crds::user::SecretKey;
@@ -27,12 +27,13 @@ pub(crate) struct NewPassword {
 }
 
 /// Creates the user's Secret, or computes the credentials entry for the password in it. Returns None if the
-/// user's Secret is unchanged and the existing entry (`known`) is up to date (`is_current`).
+/// user's Secret is unchanged and the existing entry is up to date (`is_current`). The first of the `known`
+/// credentials that matches the password is reused, with its salt.
 pub(crate) async fn sync_password(
     secrets: &Secrets<'_>,
     owner: &Owner,
     user: &KafkaUser,
-    known: Option<&UserCredentials>,
+    known: &[&UserCredentials],
     is_current: bool,
 ) -> Result<Result<Option<NewPassword>, UserProblem>, Error> {
     let (name, user_name) = (user.name_any(), user.user_name());
@@ -66,6 +67,9 @@ pub(crate) async fn sync_password(
             }
         }
     };
+    let matching = known.iter().find(|known| is_password_for_all(known, &password));
+    // Kafka's tools may have changed only one mechanism. The other then keeps its salt.
+    let known = matching.or(known.first()).copied();
     let mut credentials = updated_credentials(known, &user_name, &password, rand::rng().random());
     credentials.secret = Some(version_of(&name, &secret.resource_version().unwrap_or_default()));
     let entry = (entry_key(&user_name).unwrap_or_default(), serde_json::to_string(&credentials)?);

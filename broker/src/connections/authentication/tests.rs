@@ -44,14 +44,16 @@ impl Fixture {
         let broker = testing::broker(folder.path());
         let values = settings.iter().map(|(name, value)| ((*name).to_owned(), (*value).into())).collect();
         broker.node.set_config(Arc::new(BrokerConfig::new(Values::new(values).unwrap())));
+        let fixture = Fixture { broker, _folder: folder };
+        fixture.set_passwords(&[("alice", "secret"), ("bob", "hidden")]);
+        fixture
+    }
+
+    fn set_passwords(&self, known: &[(&str, &str)]) {
         let mut users = Users::default();
-        let known = [("alice", "secret"), ("bob", "hidden")];
-        users.set_credentials(
-            known.map(|(user, password)| user_credentials(user, password, [1; 17])).into_iter(),
-        );
+        users.set_credentials(known.iter().map(|(user, password)| user_credentials(user, password, [1; 17])));
         let image = ClusterImage { users: Arc::new(users), ..ClusterImage::default() };
-        broker.peers.set_view(View { image: Arc::new(image), ..View::default() });
-        Fixture { broker, _folder: folder }
+        self.broker.peers.set_view(View { image: Arc::new(image), ..View::default() });
     }
 
     /// Connects to a listener with the given `authentication`.
@@ -239,6 +241,46 @@ async fn a_session_ends_unless_its_client_logs_in_again() {
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     assert_eq!(fixture.broker.node.metrics.expired_connections.get(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn reauthentication_waits_for_a_removed_password_to_return() {
+    // A running blocking task keeps the paused clock from advancing.
+    let (_frozen, thawed) = std::sync::mpsc::channel::<()>();
+    tokio::task::spawn_blocking(move || thawed.recv());
+    let fixture = Fixture::new(&[("connections.max.reauth.ms", "3600000")]);
+    let mut alice = fixture.connect(plain()).await;
+    let mut bob = fixture.connect(plain()).await;
+    for (client, login) in [(&mut alice, &b"\0alice\0secret"[..]), (&mut bob, b"\0bob\0hidden")] {
+        client.choose("PLAIN").await;
+        assert_eq!(client.prove(login).await.error_code, 0);
+    }
+    fixture.set_passwords(&[]);
+    let mut bystander = fixture.connect(Value::Null).await;
+    let mut let_broker_run = async || {
+        for _ in 0..20 {
+            assert!(bystander.ask(3, &versions()).await.is_some());
+        }
+    };
+
+    {
+        let mut handshake = std::pin::pin!(alice.choose("PLAIN"));
+        tokio::select! {
+            _ = &mut handshake => panic!("the broker did not wait"),
+            () = let_broker_run() => fixture.set_passwords(&[("alice", "secret")]),
+        }
+        assert_eq!(handshake.await.0, 0);
+    }
+    assert_eq!(alice.prove(b"\0alice\0secret").await.error_code, 0);
+
+    let handshake = SaslHandshakeRequest::default().with_mechanism(StrBytes::from_static_str("PLAIN"));
+    let pass_grace_period = async {
+        let_broker_run().await;
+        tokio::time::advance(Duration::from_secs(11)).await;
+    };
+    let (response, ()) = tokio::join!(bob.ask(1, &handshake), pass_grace_period);
+    assert!(response.is_none(), "the connection is closed");
+    assert!(alice.ask(3, &versions()).await.is_some());
 }
 
 #[tokio::test(start_paused = true)]

@@ -66,8 +66,8 @@ fn describe_unsupported_brokers(clusters: &Clusters) -> Option<String> {
     names.sort();
     (!names.is_empty()).then(|| {
         format!(
-            "this operator is not ready, because brokers of these KafkaClusters are older than Milena 0.2.2, build \
-             7e8fa368: {}. Upgrade the operator and these brokers to that build first, under a new image tag",
+            "this operator is not ready, because brokers of these KafkaClusters are older than Milena 0.3.0: {}. \
+             Upgrade the operator and these brokers to that release first",
             names.join(", ")
         )
     })

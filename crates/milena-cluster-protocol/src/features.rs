@@ -9,9 +9,7 @@ const SUPPORTED: &[(&str, i16)] = &[
     (SHARE_VERSION, 2),
     (STREAMS_VERSION, 1),
     ("transaction.version", 2),
-    (NEARBY_READS, 1),
-    (LOG_REPAIR, 1),
-    (WITHDRAWAL, 1),
+    (RELEASE, RELEASE_LEVEL),
     (ISR_RELAY, 1),
     (CHECKED_TIMESTAMPS, 1),
 ];
@@ -21,14 +19,11 @@ pub const SHARE_VERSION: &str = "share.version";
 /// The feature that enables Streams groups.
 pub const STREAMS_VERSION: &str = "streams.version";
 
-/// The feature that a broker declares if leaders may redirect consumers to its follower replicas
-/// automatically, even if those consumers have not opted in to follower fetching (KIP-392). It is not listed
+/// The feature whose level rises by 1 with each release. Only the operator's upgrade gate reads it. It is not listed
 /// in ApiVersions responses.
-pub const NEARBY_READS: &str = "milena.nearby.reads.version";
-
-/// The feature that a broker declares if it provides copies of records for repairs (safety rule 26). It is not
-/// listed in ApiVersions responses.
-pub const LOG_REPAIR: &str = "milena.log.repair.version";
+pub const RELEASE: &str = "milena.release.version";
+/// The level of [`RELEASE`] in this release.
+pub const RELEASE_LEVEL: i16 = 4;
 
 /// The feature that a broker declares while all of its batch headers have a checked maximum timestamp. It is not
 /// listed in ApiVersions responses.
@@ -45,12 +40,8 @@ pub const CHECKED_TIMESTAMPS: &str = "milena.checked.timestamps.version";
 /// - Level 5: the broker also reads manifests and restore points that have pages.
 pub const OBJECT_STORAGE: &str = "milena.object.storage.version";
 
-/// The feature that a broker declares if it hides withdrawn brokers from clients. It is not listed in ApiVersions
+/// The feature that the upgrade gate of 0.3.0 requires, so a rollback needs it. It is not listed in ApiVersions
 /// responses.
-pub const WITHDRAWAL: &str = "milena.withdrawal.version";
-
-/// The feature that a broker declares if it hands its ISR changes to an operator that asks for them. Every
-/// supported release does. It is not listed in ApiVersions responses.
 pub const ISR_RELAY: &str = "milena.isr.relay.version";
 
 /// Features of a broker, or of a cluster, with the highest level of each.
@@ -131,8 +122,7 @@ mod tests {
     #[test]
     fn published_features_keep_their_text() {
         let always = "group.version=1,share.version=2,streams.version=1,transaction.version=2,\
-            milena.nearby.reads.version=1,milena.log.repair.version=1,milena.withdrawal.version=1,\
-            milena.isr.relay.version=1";
+            milena.release.version=4,milena.isr.relay.version=1";
         assert_eq!(
             Features::supported(false).to_string(),
             format!("{always},milena.checked.timestamps.version=1")

@@ -7,8 +7,7 @@ mod zones;
 
 pub use image::{BrokerInfo, ClusterImage, Entity, Settings, Topic};
 pub use milena_cluster_protocol::features::{
-    CHECKED_TIMESTAMPS, Features, ISR_RELAY, LOG_REPAIR, NEARBY_READS, OBJECT_STORAGE, SHARE_VERSION,
-    STREAMS_VERSION, WITHDRAWAL,
+    CHECKED_TIMESTAMPS, Features, ISR_RELAY, OBJECT_STORAGE, RELEASE, SHARE_VERSION, STREAMS_VERSION,
 };
 pub use users::{CredentialsSecret, User, Users, acls};
 pub use zones::ClientZones;

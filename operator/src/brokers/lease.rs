@@ -5,11 +5,12 @@ use std::time::Duration;
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
-use milena_cluster_protocol::features::ISR_RELAY;
 use milena_cluster_protocol::lease::{LeaseReport, OperatorAnnotations};
 use milena_cluster_protocol::{Endpoint, PublicKey};
 use milena_controller::broker::{Broker, Liveness};
 use milena_crds::{names, rollback::RollbackReport};
+
+use super::unsupported::is_supported;
 
 /// Duration of a Lease that does not specify a duration.
 const DEFAULT_DURATION: Duration = Duration::from_secs(3);
@@ -24,7 +25,7 @@ pub(crate) struct ParsedLease {
     /// The state that the broker publishes in the Lease. A change to any of these fields triggers a
     /// reconcile.
     pub published: PublishedState,
-    /// Whether the broker's release is one that this operator supports. The oldest one introduced the ISR relay.
+    /// Whether the broker's release is one that this operator supports.
     pub is_supported: bool,
     /// The Lease's resourceVersion.
     pub version: String,
@@ -80,6 +81,7 @@ pub(crate) fn read(cluster: &str, lease: &Lease) -> Option<(i32, ParsedLease)> {
     if lease.metadata.namespace.as_ref().is_some_and(|namespace| report.is_from_outside(namespace)) {
         return None;
     }
+    let is_supported = is_supported(&report);
     let broker = Broker {
         liveness: Liveness::Unknown,
         epoch: epoch.into(),
@@ -115,7 +117,7 @@ pub(crate) fn read(cluster: &str, lease: &Lease) -> Option<(i32, ParsedLease)> {
     let seconds = spec.lease_duration_seconds.and_then(|seconds| u64::try_from(seconds).ok());
     let parsed = ParsedLease {
         published,
-        is_supported: report.features.level(ISR_RELAY) > 0,
+        is_supported,
         version: lease.resource_version().unwrap_or_default(),
         duration: seconds.map_or(DEFAULT_DURATION, Duration::from_secs),
         renew_time: spec.renew_time.as_ref().map(|time| time.0.to_string()).unwrap_or_default(),

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use milena_cluster_protocol::features::{ISR_RELAY, RELEASE, RELEASE_LEVEL};
+use milena_cluster_protocol::lease::LeaseReport;
 use milena_controller::lease::Instant;
 
 use super::lease::PublishedState;
@@ -10,6 +12,18 @@ use super::{BrokerState, Brokers};
 /// Time without a Lease renewal or probe response after which an unsupported broker counts as gone. It is longer
 /// than a Lease, because the decision is final and the watches of a starting operator may lag.
 const MAX_SILENCE: Duration = Duration::from_secs(10);
+
+/// Returns whether a broker runs the previous release or a later one.
+pub(super) fn is_supported(report: &LeaseReport) -> bool {
+    match report.features.level(RELEASE) {
+        // 0.3.0 has no release level, and has the same features as 0.2.2. Only the version tells them apart.
+        0 => {
+            let is_newer = report.version.as_ref().is_some_and(|version| !version.starts_with("0.2."));
+            is_newer && report.features.level(ISR_RELAY) > 0
+        }
+        level => level >= RELEASE_LEVEL - 1,
+    }
+}
 
 impl BrokerState {
     /// Returns the broker's state if its Lease is held, and no version of the Lease has shown a supported release.
@@ -47,6 +61,7 @@ impl Brokers {
 mod tests {
     use k8s_openapi::api::coordination::v1::Lease;
     use kube::ResourceExt as _;
+    use milena_cluster_protocol::features::Features;
     use milena_crds::names;
 
     use super::*;
@@ -71,7 +86,7 @@ mod tests {
     }
 
     fn supported(epoch: i32) -> Lease {
-        with_features(epoch, "group.version=1,milena.isr.relay.version=1")
+        with_features(epoch, &Features::supported(false).to_string())
     }
 
     /// Returns a cluster whose broker has a pod and is registered in broker epoch 1.
@@ -82,6 +97,27 @@ mod tests {
         brokers.apply_pod("demo", &pod_at("10.0.0.5"), START);
         brokers.apply_lease("demo", lease, false, START);
         brokers
+    }
+
+    #[test]
+    fn previous_release_is_the_oldest_supported_one() {
+        let relay = "group.version=1,milena.isr.relay.version=1";
+        let level = |level: i16| format!("{relay},{RELEASE}={level}");
+        for (version, features, expected) in [
+            ("0.1.0", String::new(), false),
+            ("0.2.1", "group.version=1".to_owned(), false),
+            ("0.2.2", relay.to_owned(), false),
+            ("0.3.0", relay.to_owned(), true),
+            ("any", level(RELEASE_LEVEL - 2), false),
+            ("any", level(RELEASE_LEVEL - 1), true),
+            ("any", level(RELEASE_LEVEL), true),
+            // The operator is rolled back before its brokers.
+            ("any", level(RELEASE_LEVEL + 1), true),
+        ] {
+            let mut lease = with_features(1, &features);
+            lease.annotations_mut().insert(names::BROKER_VERSION.to_owned(), version.to_owned());
+            assert_eq!(!listed(&lease).has_unsupported_lease(), expected, "{version}: {features}");
+        }
     }
 
     #[test]

@@ -15,8 +15,10 @@ use tokio::net::TcpStream;
 
 use crate::operator::{Operator, apply, until};
 
-const OLD: &str = "group.version=1,milena.withdrawal.version=1";
-const SUPPORTED: &str = "group.version=1,milena.withdrawal.version=1,milena.isr.relay.version=1";
+/// The features of both releases below.
+const FEATURES: &str = "group.version=1,milena.withdrawal.version=1,milena.isr.relay.version=1";
+const OLD: &str = "0.2.2";
+const SUPPORTED: &str = "0.3.0";
 
 /// An operator replica and its log.
 struct Replica {
@@ -77,12 +79,12 @@ async fn create_pod(client: &Client, cluster: &str) {
 }
 
 /// Renews the Lease of a cluster's broker 0, whose internal port is `port`.
-async fn renew(client: &Client, cluster: &str, features: &str, port: u16) {
+async fn renew(client: &Client, cluster: &str, version: &str, port: u16) {
     let name = format!("{cluster}-0");
     let annotations = json!({
         names::LOG_GENERATION: "0000000a-0",
-        names::BROKER_VERSION: "0.2.2",
-        names::FEATURES: features,
+        names::BROKER_VERSION: version,
+        names::FEATURES: FEATURES,
         names::INTERNAL_ENDPOINT: format!("epoch=1 port={port} key={}", "ab".repeat(32)),
     });
     let lease = json!({
@@ -97,7 +99,7 @@ async fn renew(client: &Client, cluster: &str, features: &str, port: u16) {
     leases.patch(&name, &PatchParams::apply("broker").force(), &Patch::Apply(lease)).await.unwrap();
 }
 
-/// Runs `scenario` while the brokers of these clusters renew their Leases with these features.
+/// Runs `scenario` while the brokers of these clusters renew their Leases with these versions.
 async fn while_renewing<T>(
     client: &Client,
     brokers: &[(&str, &str)],
@@ -107,8 +109,8 @@ async fn while_renewing<T>(
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let port = listener.local_addr().unwrap().port();
     let renew_all = async || {
-        for (cluster, features) in brokers {
-            renew(client, cluster, features, port).await;
+        for (cluster, version) in brokers {
+            renew(client, cluster, version, port).await;
         }
     };
     renew_all().await;

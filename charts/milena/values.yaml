@@ -68,7 +68,7 @@ rbac:
   create: true
   # Allow the operator to read nodes, which are cluster-scoped. It needs them to spread replicas across zones,
   # to let consumers fetch in their own zone, and to advertise node port addresses. If false, brokers learn
-  # their zone only where Kubernetes exposes it to pods (1.35 and newer).
+  # their zone only where Kubernetes exposes it to pods (1.35 and newer), and do not follow changed labels.
   nodes: true
   # Allow the operator to grant brokers TokenReview access (ClusterRole system:auth-delegator). If false,
   # brokers verify ServiceAccount tokens with the API server's keys and detect revoked tokens later.

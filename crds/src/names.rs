@@ -140,8 +140,10 @@ pub const POD_IP: &str = "milena.dev/pod-ip";
 /// Annotation of a broker's Lease: its rack, if the broker knows it.
 pub const RACK: &str = "milena.dev/rack";
 /// Annotation of a broker's Lease, written by the operator: the zone of its node. It serves as the rack if
-/// the broker reports none.
+/// the broker reports none, or if [`ZONE_OF_POD`] names the broker's pod.
 pub const ZONE: &str = "milena.dev/zone";
+/// Annotation of a broker's Lease, written by the operator: the [`POD_IP`] for which it last set or removed [`ZONE`].
+pub const ZONE_OF_POD: &str = "milena.dev/zone-of-pod";
 /// Annotation of a broker's Lease: the [`crate::partition::Generation`] of its data directory, which changes
 /// whenever the broker may have lost records.
 pub const LOG_GENERATION: &str = "milena.dev/log-generation";

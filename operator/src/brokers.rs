@@ -48,8 +48,7 @@ pub(crate) struct Brokers {
     /// Decides which brokers are alive, from their Leases and from confirmed process exits.
     leases: LeaseTracker,
     records: BTreeMap<i32, BrokerState>,
-    /// Zone of each node. None if the node has no zone or the operator may not read it.
-    zones: BTreeMap<String, Option<String>>,
+    zones: zones::NodeZones,
     /// The registered keys and addresses of the brokers and the operator.
     members: Members,
     /// Whether the operator and all brokers have registered in the membership object, which lists their

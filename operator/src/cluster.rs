@@ -59,7 +59,7 @@ use validate::ResolvedCluster;
 
 pub(crate) use build::{external_kinds, kinds};
 pub(crate) use listeners::revoke_orphaned_bindings;
-pub(crate) use node_ranges::{publish_node_ranges, watch_nodes};
+pub(crate) use node_ranges::{follow_zone_labels, publish_node_ranges, watch_nodes};
 pub(crate) use pools::pod_options;
 pub(crate) use roll::find_new_pod;
 pub(crate) use stateful_sets::{StatefulSets, list_pods};

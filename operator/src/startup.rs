@@ -65,6 +65,7 @@ pub(crate) fn start(
         tokio::spawn(backup::run(Arc::clone(&handle), begin.clone()));
         tokio::spawn(anti_affinity::run(Arc::clone(&handle), begin.clone()));
         tokio::spawn(cluster::publish_node_ranges(Arc::clone(&handle), begin.clone(), nodes.clone()));
+        tokio::spawn(cluster::follow_zone_labels(Arc::clone(&handle), nodes.clone()));
         tokio::spawn(mirrors::run(Arc::clone(&handle), begin.clone(), clock));
         tokio::spawn(partitions::run(handle, begin.clone(), clock));
     }));

@@ -17,7 +17,14 @@ const MAX_THREADS: usize = 32;
 /// share a machine, whatever their racks are.
 pub(super) fn broker_zones(image: &ClusterImage, is_standalone: bool) -> BrokerZones {
     let brokers = image.brokers.iter().filter(|_| !is_standalone);
-    brokers.filter_map(|(id, broker)| Some((*id, broker.rack.clone()?))).collect()
+    let racks = brokers.filter_map(|(id, broker)| Some((*id, broker.rack.clone()?)));
+    racks.filter(|(_, rack)| !is_fault_domain(rack)).collect()
+}
+
+/// Returns whether a rack has only digits. Azure labels the nodes that are in no zone with their fault domain, and
+/// all fault domains of a data center can lose power together.
+fn is_fault_domain(rack: &str) -> bool {
+    rack.bytes().all(|byte| byte.is_ascii_digit())
 }
 
 /// Applies the zones and each partition's state to the replicas that broker `me` has of these topics.
@@ -65,6 +72,12 @@ mod tests {
     use std::sync::Barrier;
 
     use super::*;
+
+    #[test]
+    fn only_racks_of_digits_are_fault_domains() {
+        assert_eq!(["0", "12"].map(is_fault_domain), [true; 2]);
+        assert_eq!(["eastus-1", "1a", "a"].map(is_fault_domain), [false; 3]);
+    }
 
     #[test]
     fn each_item_is_handled_once_while_others_wait() {

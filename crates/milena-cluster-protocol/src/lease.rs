@@ -29,7 +29,7 @@ pub struct LeaseReport {
     pub internal: Option<Endpoint>,
     /// The IP address of the broker's pod.
     pub pod_ip: Option<String>,
-    /// The configured failure domain (`broker.rack`).
+    /// The zone that the broker's pod had at its creation. See [`OperatorAnnotations::rack_of`].
     pub rack: Option<String>,
     /// The log generation, which changes whenever the broker may have lost acknowledged records.
     pub generation: Option<Generation>,
@@ -153,7 +153,9 @@ pub struct OperatorAnnotations {
     /// The public key of the active operator replica.
     pub key: Option<PublicKey>,
     /// The zone of the broker's node.
-    pub zone: Option<String>,
+    zone: Option<String>,
+    /// Whether the operator set or removed `zone` for the broker's current pod.
+    is_zone_current: bool,
     /// Whether the operator has marked the broker process as dead (safety rule 7). A renewal removes the mark.
     pub is_marked_dead: bool,
     /// The public key of the operator replica that has withdrawn the broker from its Services.
@@ -164,12 +166,22 @@ impl OperatorAnnotations {
     /// Reads the annotations of a Lease whose broker epoch is `epoch`.
     #[must_use]
     pub fn decode(epoch: i32, annotations: &Annotations) -> Self {
+        let pod_ip = annotations.get(names::POD_IP).map_or("", String::as_str);
         Self {
             key: annotations.get(names::OPERATOR_KEY).and_then(|text| read_operator(text, epoch)),
             zone: value(annotations, names::ZONE),
+            is_zone_current: annotations.get(names::ZONE_OF_POD).is_some_and(|pod| pod == pod_ip),
             is_marked_dead: value(annotations, names::BELIEVED_DEAD) == Some(epoch),
             withdrawn_by: value(annotations, names::WITHDRAWN),
         }
+    }
+
+    /// Returns the broker's rack. A pod's own zone does not follow the label of its node, so the operator can
+    /// override it. The override ends with the pod, because the next pod may run on another node.
+    #[must_use]
+    pub fn rack_of<'a>(&'a self, report: &'a LeaseReport) -> Option<&'a str> {
+        let zone = self.zone.as_deref();
+        if self.is_zone_current { zone } else { report.rack.as_deref().or(zone) }
     }
 }
 

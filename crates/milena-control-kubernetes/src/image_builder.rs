@@ -390,12 +390,19 @@ impl ImageBuilder {
 
     fn own_broker_info(&self) -> BrokerInfo {
         let reported = self.brokers.get(&self.place.broker);
-        let zone = || reported?.rack.clone();
+        let pod_ip = self.place.pod_ip.as_deref().map(Arc::from);
+        let reported_rack = reported.and_then(|reported| reported.rack.clone());
+        let rack = if reported.is_some_and(|reported| reported.pod_ip == pod_ip) {
+            reported_rack
+        } else {
+            // The Lease still describes the previous pod.
+            self.place.rack.as_deref().map(Arc::from).or(reported_rack)
+        };
         BrokerInfo {
             host: Some(Arc::from(self.place.host())),
             port: names::KAFKA_PORT,
-            pod_ip: self.place.pod_ip.as_deref().map(Arc::from),
-            rack: self.place.rack.as_deref().map(Arc::from).or_else(zone),
+            pod_ip,
+            rack,
             alive: true,
             is_withdrawn: false,
             offline: reported.map(|reported| reported.offline.clone()).unwrap_or_default(),
@@ -440,19 +447,18 @@ fn is_withdrawn(lease: &Lease) -> bool {
 /// Returns the broker that a Lease describes, or `None` if it has no valid endpoint.
 fn broker_info(lease: &Lease, report: &LeaseReport) -> Option<BrokerInfo> {
     let (host, port) = report.client_endpoint.as_ref()?.rsplit_once(':')?;
-    let OperatorAnnotations { key, zone, .. } =
-        OperatorAnnotations::decode(record::epoch(lease), lease.annotations());
+    let annotations = OperatorAnnotations::decode(record::epoch(lease), lease.annotations());
     Some(BrokerInfo {
         host: Some(Arc::from(host)),
         port: port.parse().ok()?,
         pod_ip: report.pod_ip.as_deref().map(Arc::from),
-        rack: report.rack.as_deref().or(zone.as_deref()).map(Arc::from),
+        rack: annotations.rack_of(report).map(Arc::from),
         alive: !record::is_holder_gone(lease),
         is_withdrawn: is_withdrawn(lease),
         offline: Arc::new(report.offline.clone()),
         features: report.features.clone(),
         internal: report.internal,
-        operator: key,
+        operator: annotations.key,
     })
 }
 

@@ -43,8 +43,6 @@ pub(crate) struct ParsedLease {
 pub(crate) struct PublishedState {
     pub epoch: i64,
     pub broker: Broker,
-    /// The zone of the broker's node, as the operator wrote it to the Lease.
-    pub zone: Option<String>,
     pub pod_ip: Option<String>,
     /// The broker's internal port and public key. None if the Lease has none for its broker epoch.
     pub internal: Option<Endpoint>,
@@ -82,11 +80,12 @@ pub(crate) fn read(cluster: &str, lease: &Lease) -> Option<(i32, ParsedLease)> {
         return None;
     }
     let is_supported = is_supported(&report);
+    let rack = annotations.rack_of(&report).map(str::to_owned);
     let broker = Broker {
         liveness: Liveness::Unknown,
         epoch: epoch.into(),
         generation: report.generation?,
-        rack: report.rack,
+        rack,
         node: None,
         draining: report.draining,
         offline: report.offline,
@@ -100,7 +99,6 @@ pub(crate) fn read(cluster: &str, lease: &Lease) -> Option<(i32, ParsedLease)> {
     let published = PublishedState {
         epoch: epoch.into(),
         broker,
-        zone: annotations.zone,
         pod_ip: report.pod_ip,
         internal: report.internal,
         operator: annotations.key,

@@ -78,9 +78,9 @@ impl Brokers {
             Verdict::Brokers(all) => all.get(id).copied().unwrap_or(Liveness::Dead),
             Verdict::Suspicious(_) => Liveness::Unknown,
         };
-        let rack = |id: &i32, published: &PublishedState| {
-            let known = [published.broker.rack.as_ref(), self.zone_of(*id), published.zone.as_ref()];
-            known.into_iter().flatten().next().cloned()
+        let rack = |id: &i32, published: &PublishedState| match self.zone_of(*id) {
+            Some((_, zone)) => zone.clone(),
+            None => published.broker.rack.clone(),
         };
         let broker = |(id, parsed): (i32, &ParsedLease)| {
             let (rack, node) =

@@ -7,9 +7,10 @@ use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
+use kube::ResourceExt as _;
 use milena_cluster_protocol::operator_annotation;
 use milena_controller::Liveness;
-use milena_crds::KafkaPartitions;
+use milena_crds::{KafkaPartitions, names};
 use serde_json::json;
 
 use super::{Brokers, MembershipChanges, MissingOperatorKey, UnverifiedBroker};
@@ -310,9 +311,82 @@ fn rack_defaults_to_node_zone() {
     assert_eq!(brokers.evaluate(SECOND)[&0].rack.as_deref(), Some("north"));
     brokers.apply_lease("demo", &noted("milena.dev/zone", "north"), true, SECOND);
     assert_eq!(brokers.zone_updates(), vec![]);
-    brokers.apply_lease("demo", &noted("milena.dev/rack", "east"), true, SECOND);
-    assert_eq!(brokers.zone_updates(), vec![], "the broker's own rack takes precedence");
-    assert_eq!(brokers.evaluate(SECOND)[&0].rack.as_deref(), Some("east"));
+    brokers.apply_lease("demo", &noted("milena.dev/rack", "north"), true, SECOND);
+    assert_eq!(brokers.zone_updates(), vec![], "the pod knows its zone");
+}
+
+/// Returns a cluster whose broker runs on the node `n`, and whose pod was created in the zone `north`.
+fn created_in_north() -> (Brokers, Lease) {
+    let mut brokers = Brokers::default();
+    let mut placed = pod(0, json!({ "running": {} }));
+    placed.spec.get_or_insert_default().node_name = Some("n".to_owned());
+    brokers.apply_pod("demo", &placed, Duration::ZERO);
+    let mut lease = lease(0, 1, 0);
+    lease.annotations_mut().insert(names::RACK.to_owned(), "north".to_owned());
+    brokers.apply_lease("demo", &lease, true, Duration::ZERO);
+    (brokers, lease)
+}
+
+fn rack(brokers: &Brokers) -> Option<String> {
+    brokers.evaluate(Duration::ZERO)[&0].rack.clone()
+}
+
+#[test]
+fn node_label_overrides_the_zone_of_the_pod() {
+    let (mut brokers, mut lease) = created_in_north();
+    brokers.apply_zone("n".to_owned(), Some("north".to_owned()));
+    for label in [Some("south"), None, Some("north")] {
+        let label = label.map(str::to_owned);
+        brokers.apply_watched_zones(|_| label.clone());
+        assert_eq!(brokers.unread_nodes(), ["n"]);
+        brokers.apply_zone("n".to_owned(), label.clone());
+        assert_eq!((rack(&brokers), brokers.unread_nodes()), (label.clone(), vec![]));
+        let update = brokers.zone_updates().remove(0);
+        assert_eq!(update.zone, label);
+        lease.annotations_mut().insert(names::ZONE.to_owned(), label.unwrap_or_default());
+        lease.annotations_mut().insert(names::ZONE_OF_POD.to_owned(), update.pod_ip);
+        brokers.apply_lease("demo", &lease, true, Duration::ZERO);
+        assert_eq!(brokers.zone_updates(), vec![]);
+    }
+}
+
+#[test]
+fn override_of_the_zone_ends_with_the_pod() {
+    let (mut brokers, mut lease) = created_in_north();
+    lease.annotations_mut().insert(names::ZONE.to_owned(), "south".to_owned());
+    for (pod_ip, expected) in [("127.0.0.1", "south"), ("127.0.0.9", "north")] {
+        lease.annotations_mut().insert(names::ZONE_OF_POD.to_owned(), pod_ip.to_owned());
+        brokers.apply_lease("demo", &lease, true, Duration::ZERO);
+        assert_eq!(rack(&brokers).as_deref(), Some(expected));
+    }
+}
+
+#[test]
+fn failed_read_of_a_node_changes_no_zone() {
+    for fail in [Brokers::apply_missing_node, Brokers::apply_forbidden_node] {
+        for was_read in [false, true] {
+            let (mut brokers, _) = created_in_north();
+            if was_read {
+                brokers.apply_zone("n".to_owned(), Some("north".to_owned()));
+            }
+            brokers.apply_watched_zones(|_| None);
+            fail(&mut brokers, "n");
+            assert_eq!((rack(&brokers).as_deref(), brokers.zone_updates()), (Some("north"), vec![]));
+            brokers.apply_watched_zones(|_| Some("south".to_owned()));
+            assert_eq!(brokers.unread_nodes(), ["n"]);
+        }
+    }
+}
+
+#[test]
+fn forbidden_read_is_retried_only_if_the_label_has_changed() {
+    let (mut brokers, _) = created_in_north();
+    brokers.apply_watched_zones(|_| None);
+    brokers.apply_forbidden_node("n");
+    assert!(brokers.unread_nodes().is_empty());
+    brokers.apply_zone("n".to_owned(), Some("north".to_owned()));
+    brokers.apply_forbidden_node("n");
+    assert_eq!(brokers.unread_nodes(), ["n"]);
 }
 
 #[test]
@@ -343,7 +417,6 @@ fn zone_follows_current_node() {
         pod.spec.get_or_insert_default().node_name = node.map(str::to_owned);
         pod
     };
-    let rack = |brokers: &Brokers| brokers.evaluate(Duration::ZERO)[&0].rack.clone();
     assert!(!brokers.apply_pod("demo", &on(None), Duration::ZERO), "not scheduled yet");
     assert!(brokers.apply_pod("demo", &on(Some("a")), Duration::ZERO));
     assert!(!brokers.apply_pod("demo", &on(Some("a")), Duration::ZERO));

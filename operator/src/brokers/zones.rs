@@ -1,4 +1,9 @@
 //! Tracks the zone of each broker's node.
+//!
+//! The Node watch lists only the nodes that have a zone, so it cannot tell a removed label from a deleted or
+//! unreadable node. It therefore only shows which nodes must be read again.
+
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::Brokers;
 use super::lease::ParsedLease;
@@ -8,34 +13,84 @@ use super::lease::ParsedLease;
 pub(crate) struct ZoneUpdate {
     /// Broker id.
     pub broker: i32,
-    /// The zone of the broker's node.
-    pub zone: String,
+    /// Name of the broker's node.
+    pub node: String,
+    /// The node's zone, or None if it has no zone label.
+    pub zone: Option<String>,
+    /// The pod IP address in the broker's Lease.
+    pub pod_ip: String,
+}
+
+/// The zone labels of the brokers' nodes, by node name. A label of None is absent.
+#[derive(Debug, Default)]
+pub(super) struct NodeZones {
+    /// The labels that were read from the nodes.
+    read: BTreeMap<String, Option<String>>,
+    /// The labels according to the Node watch.
+    watched: BTreeMap<String, Option<String>>,
+    /// The nodes that do not exist, or that the operator may not read.
+    unreadable: BTreeSet<String>,
+}
+
+impl NodeZones {
+    fn must_read(&self, node: &str) -> bool {
+        let read = self.read.get(node);
+        let is_new = read.is_none() && !self.unreadable.contains(node);
+        let zone = read.and_then(Option::as_ref);
+        is_new || self.watched.get(node).is_some_and(|watched| watched.as_ref() != zone)
+    }
 }
 
 impl Brokers {
-    /// Returns the zone of the broker's node, if known.
-    pub(super) fn zone_of(&self, broker: i32) -> Option<&String> {
-        self.zones.get(self.records.get(&broker)?.node.as_ref()?)?.as_ref()
+    /// Returns the broker's node and its zone label, or None if the node has not been read.
+    pub(super) fn zone_of(&self, broker: i32) -> Option<(&String, &Option<String>)> {
+        self.zones.read.get_key_value(self.records.get(&broker)?.node.as_ref()?)
     }
 
-    /// Returns the brokers' nodes whose zones have not been read yet.
+    fn nodes(&self) -> BTreeSet<&String> {
+        self.records.values().filter_map(|record| record.node.as_ref()).collect()
+    }
+
+    /// Returns the brokers' nodes that have not been read yet, or whose zone labels have changed since.
     pub(crate) fn unread_nodes(&self) -> Vec<String> {
-        let nodes = self.records.values().filter_map(|record| record.node.as_ref());
-        nodes.filter(|node| !self.zones.contains_key(*node)).cloned().collect()
+        self.nodes().into_iter().filter(|node| self.zones.must_read(node)).cloned().collect()
     }
 
-    /// Records the zone of a node, or None if it has no known zone.
+    /// Records the zone of a node, or None if it has no zone label.
     pub(crate) fn apply_zone(&mut self, node: String, zone: Option<String>) {
-        self.zones.insert(node, zone);
+        self.zones.read.insert(node, zone);
     }
 
-    /// Returns the brokers whose Leases do not show the zone of their node yet. Skips brokers that already
-    /// report a rack.
+    /// Records that a node does not exist. Its brokers keep the zones in their Leases.
+    pub(crate) fn apply_missing_node(&mut self, node: &str) {
+        self.zones.read.remove(node);
+        self.zones.unreadable.insert(node.to_owned());
+    }
+
+    /// Records that the operator may not read a node. Its brokers keep their zones.
+    pub(crate) fn apply_forbidden_node(&mut self, node: &str) {
+        self.zones.unreadable.insert(node.to_owned());
+    }
+
+    /// Applies a change that the Node watch has reported. `zone_of` returns the zone of a node.
+    pub(crate) fn apply_watched_zones(&mut self, zone_of: impl Fn(&str) -> Option<String>) {
+        self.zones.watched = self.nodes().into_iter().map(|node| (node.clone(), zone_of(node))).collect();
+        let NodeZones { read, watched, unreadable } = &mut self.zones;
+        read.retain(|node, _| watched.contains_key(node));
+        unreadable.clear();
+    }
+
+    /// Returns the brokers whose Leases do not show the zone of their node yet.
     pub(crate) fn zone_updates(&self) -> Vec<ZoneUpdate> {
-        let zone_updates = |(id, parsed): (i32, &ParsedLease)| {
-            let zone = self.zone_of(id).filter(|zone| parsed.published.zone.as_ref() != Some(*zone))?;
-            parsed.published.broker.rack.is_none().then(|| ZoneUpdate { broker: id, zone: zone.clone() })
+        let zone_update = |(broker, parsed): (i32, &ParsedLease)| {
+            let (node, zone) = self.zone_of(broker)?;
+            (parsed.published.broker.rack != *zone).then(|| ZoneUpdate {
+                broker,
+                node: node.clone(),
+                zone: zone.clone(),
+                pod_ip: parsed.published.pod_ip.clone().unwrap_or_default(),
+            })
         };
-        self.parsed_leases().filter_map(zone_updates).collect()
+        self.parsed_leases().filter_map(zone_update).collect()
     }
 }

@@ -1,6 +1,6 @@
 //! Publishes the address ranges of each zone, as read from the Nodes, in an annotation of the membership
 //! object. Brokers already watch that object, so they need no permission to read Nodes, and no restart when
-//! Nodes change.
+//! Nodes change. The same Node watch reports changes of the brokers' own zones.
 
 mod nodes;
 
@@ -17,7 +17,7 @@ use milena_cluster_protocol::introduction::members::object_name;
 use milena_crds::{KafkaPartitions, names};
 use serde_json::json;
 use tokio::sync::watch::{Receiver, Sender};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::is_paused;
 use crate::api::{MANAGER, NODES_PER_PAGE, ZONE_LABEL, with_timeout};
@@ -97,6 +97,25 @@ async fn follow_nodes(api: Api<Node>, known: &Sender<Option<Nodes>>) -> Result<(
         });
     }
     Ok(())
+}
+
+/// Passes each change of the Nodes to one cluster, so that its brokers follow their nodes' zone labels. Runs until
+/// the cluster is gone.
+pub(crate) async fn follow_zone_labels(handle: Arc<Handle>, mut nodes: Receiver<Option<Nodes>>) {
+    while !handle.is_closed() {
+        match timeout(RANGES_PERIOD, nodes.changed()).await {
+            Ok(Ok(())) => {}
+            Ok(Err(_)) => return,
+            Err(_) => continue,
+        }
+        if let Some(nodes) = &*nodes.borrow_and_update() {
+            let brokers = &mut handle.state().brokers;
+            brokers.apply_watched_zones(|node| nodes.get(node)?.zone().map(str::to_owned));
+            if !brokers.unread_nodes().is_empty() {
+                handle.wake_partitions.notify_one();
+            }
+        }
+    }
 }
 
 /// Keeps the `milena.dev/node-ranges` annotation of one cluster up to date until the cluster is gone or the

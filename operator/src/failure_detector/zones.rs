@@ -1,8 +1,8 @@
-//! Publishes the zones of the brokers' nodes. Since Kubernetes 1.35, a pod knows its own zone. On older
-//! versions, the operator reads the zone from the node and writes it to the broker's Lease, where all brokers
-//! see it.
+//! Publishes the zones of the brokers' nodes. Since Kubernetes 1.35, a pod knows the zone that its node had when it
+//! was scheduled. If it knows none, or the label has changed, the operator writes the node's zone to the broker's
+//! Lease, where all brokers see it.
 
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 use std::time::Duration;
 
 use backon::{BackoffBuilder as _, ExponentialBuilder};
@@ -28,7 +28,7 @@ const RETRY_BACKOFF: ExponentialBuilder = ExponentialBuilder::new()
     .without_max_times();
 
 impl FailureDetector {
-    /// Starts reading the zones of new nodes and updating the Leases that have a different zone.
+    /// Starts reading the zones of new and relabeled nodes, and updating the Leases that have a different zone.
     pub(crate) fn write_zones(&self) {
         if !is_complete(&self.handle) {
             let (handle, context, clock) = (Arc::clone(&self.handle), self.context.clone(), self.clock);
@@ -53,8 +53,9 @@ async fn retry<F: Future<Output = bool>>(mut attempt: impl FnMut() -> F) {
     }
 }
 
-/// Reads and writes the missing zones. Returns false if it must be retried.
+/// Reads and writes the missing and outdated zones. Returns false if it must be retried.
 async fn update_zones(handle: &Handle, context: &Context, clock: Clock) -> bool {
+    let mut failed_nodes = Vec::new();
     let unread = handle.state().brokers.unread_nodes();
     for node in unread {
         match read_zone(context, &node).await {
@@ -62,16 +63,22 @@ async fn update_zones(handle: &Handle, context: &Context, clock: Clock) -> bool 
                 handle.state().brokers.apply_zone(node, zone);
                 handle.wake_partitions.notify_one();
             }
-            Err(error) => tracing::debug!(node, %error, "failed to read a node's zone; retrying"),
+            Err(error) => {
+                apply_failed_read(handle, &node, &error);
+                failed_nodes.push(node);
+            }
         }
     }
     if context.may_write().is_err() || handle.is_closed() {
         return true;
     }
     let zone_updates = handle.state().brokers.zone_updates();
-    for ZoneUpdate { broker, zone } in zone_updates {
-        match write_zone(handle, context, broker, &zone).await {
+    for update in zone_updates.iter().filter(|update| !failed_nodes.contains(&update.node)) {
+        let ZoneUpdate { broker, node, zone, .. } = update;
+        let zone = zone.as_deref().unwrap_or("none");
+        match write_zone(handle, context, update).await {
             Ok(lease) => {
+                tracing::info!(broker, node, zone, "updated a broker's zone");
                 handle.state().brokers.apply_lease_response(&handle.name.1, &lease, clock.now());
                 handle.wake_partitions.notify_one();
             }
@@ -86,29 +93,35 @@ async fn update_zones(handle: &Handle, context: &Context, clock: Clock) -> bool 
 
 async fn read_zone(context: &Context, node: &str) -> Result<Option<String>, Error> {
     let api: Api<Node> = Api::all(context.client.clone());
-    match with_timeout(api.get_metadata(node)).await {
-        Ok(node) => Ok(node.labels().get(ZONE_LABEL).filter(|zone| !zone.is_empty()).cloned()),
-        // The node is already gone, and so is the pod.
-        Err(Error::NotFound) => Ok(None),
-        Err(Error::Refused(reason)) => {
-            tracing::warn!(
-                node,
-                reason,
-                "no permission to read nodes; replicas will not be spread across zones"
-            );
-            Ok(None)
+    let node = with_timeout(api.get_metadata(node)).await?;
+    Ok(node.labels().get(ZONE_LABEL).filter(|zone| !zone.is_empty()).cloned())
+}
+
+fn apply_failed_read(handle: &Handle, node: &str, error: &Error) {
+    static FORBIDDEN_WARNING: Once = Once::new();
+    match error {
+        Error::NotFound => handle.state().brokers.apply_missing_node(node),
+        Error::Refused(reason) => {
+            FORBIDDEN_WARNING.call_once(|| {
+                tracing::warn!(
+                    node,
+                    reason,
+                    "no permission to read nodes; brokers will not follow their zone labels"
+                );
+            });
+            handle.state().brokers.apply_forbidden_node(node);
         }
-        Err(error) => Err(error),
+        _ => tracing::debug!(node, %error, "failed to read a node's zone; retrying"),
     }
 }
 
-async fn write_zone(handle: &Handle, context: &Context, broker: i32, zone: &str) -> Result<Lease, Error> {
+async fn write_zone(handle: &Handle, context: &Context, update: &ZoneUpdate) -> Result<Lease, Error> {
     let (namespace, cluster) = &handle.name;
     let api: Api<Lease> = Api::namespaced(context.client.clone(), namespace);
-    let patch =
-        json!({ "metadata": { "labels": { names::RENEWAL: null }, "annotations": { names::ZONE: zone } } });
+    let annotations = json!({ names::ZONE: update.zone, names::ZONE_OF_POD: update.pod_ip });
+    let patch = json!({ "metadata": { "labels": { names::RENEWAL: null }, "annotations": annotations } });
     let parameters = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
-    with_timeout(api.patch(&names::lease(cluster, broker), &parameters, &Patch::Merge(patch))).await
+    with_timeout(api.patch(&names::lease(cluster, update.broker), &parameters, &Patch::Merge(patch))).await
 }
 
 #[cfg(test)]

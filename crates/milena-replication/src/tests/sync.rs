@@ -72,6 +72,21 @@ fn stored_shrink_to_one_zone_commits_only_synced_records() {
 }
 
 #[test]
+fn running_leader_follows_a_change_of_zones() {
+    for letters in ["aaa", "???"] {
+        let mut leader = lead(&three(5, &[ME, B, C]), "abc");
+        leader.appended(12, 12, 0);
+        leader.set_zones(Some(zones(letters)));
+        for follower in [B, C] {
+            fetched(&mut leader, follower, 12);
+        }
+        assert_eq!((leader.high_watermark(), leader.must_sync()), (10, true));
+        assert!(leader.set_zones(Some(zones("abc"))));
+        assert_eq!((leader.high_watermark(), leader.must_sync()), (12, false));
+    }
+}
+
+#[test]
 fn expansion_to_two_zones_commits_without_a_sync() {
     let mut leader = lead(&three(5, &[ME]), "abc");
     leader.appended(12, 12, 0);

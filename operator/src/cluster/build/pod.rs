@@ -219,8 +219,8 @@ fn environment(cluster: &ResolvedCluster, pool: &Pool) -> Vec<EnvVar> {
         field("MILENA_POD_NAME", "metadata.name"),
         field("MILENA_POD_IP", "status.podIP"),
         field("MILENA_NODE_NAME", "spec.nodeName"),
-        // Kubernetes 1.35 and later copy the node's zone to the pod's labels. On older versions this variable
-        // is empty, and the operator writes the zone into the broker's Lease instead.
+        // Kubernetes 1.35 and later copy the node's zone to the pod's labels. On older versions, and after
+        // the node is relabeled, the operator writes the zone into the broker's Lease instead.
         field("MILENA_RACK", "metadata.labels['topology.kubernetes.io/zone']"),
         fixed("MILENA_DATA_DIR", volumes(pool).map(|volume| volume.path).collect::<Vec<_>>().join(",")),
         fixed("MILENA_LISTEN", format!("0.0.0.0:{}", names::KAFKA_PORT)),

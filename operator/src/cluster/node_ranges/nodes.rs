@@ -42,6 +42,11 @@ impl ZonedNode {
                 .collect(),
         }
     }
+
+    /// Returns the node's zone, or None if its label is empty.
+    pub(crate) fn zone(&self) -> Option<&str> {
+        (!self.zone.is_empty()).then_some(&self.zone)
+    }
 }
 
 /// Returns whether `pods` got their addresses from their nodes' pod CIDRs, or None if that cannot be

@@ -1,5 +1,5 @@
 //! DeleteRecords (KIP-107): raises log start offsets. The response waits until all live replicas have deleted
-//! the records, so that they do not reappear after a leader change.
+//! the records, and have synced that if they sync records, so that neither a leader change nor a power loss undoes it.
 
 use std::{collections::HashSet, sync::Arc, time::Duration};
 
@@ -22,6 +22,10 @@ use super::{Call, ingress::ForLeaders, request_wait};
 
 /// Interval between checks of the followers' log start offsets.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
+
+/// Time for which the response waits for this broker's own syncs, even if the request has a shorter timeout. Kafka needs
+/// no time for a partition without followers.
+const MIN_SYNC_WAIT: Duration = Duration::from_secs(10);
 
 /// Handles DeleteRecords.
 pub(crate) async fn handle(
@@ -84,13 +88,18 @@ pub(crate) async fn handle(
     audit_proxied(call, &for_leaders);
     let response = DeleteRecordsResponse::default().with_topics(topics);
     let mut response = for_leaders.complete(peers, call.head.api_version, wait, response).await;
+    let sync_deadline = Instant::now() + MIN_SYNC_WAIT;
     loop {
+        let is_syncing = waits.iter().any(|(_, replica, start)| {
+            replica.durable_log_start() < replica.reader().log_start_offset().min(*start)
+        });
         // Wait for the followers to raise their log start offsets, except for followers whose broker is down.
         let view = call.node.view();
         let is_up = |id| view.image.live_broker(id).is_some();
         waits.retain(|(_, replica, start)| replica.low_watermark(is_up) < *start);
         let hopeless = waits.iter().all(|(_, replica, _)| !replica.is_leader());
-        if hopeless || Instant::now() >= until {
+        let deadline = if is_syncing { until.max(sync_deadline) } else { until };
+        if hopeless || Instant::now() >= deadline {
             break;
         }
         sleep(POLL_INTERVAL).await;

@@ -475,6 +475,9 @@ impl Manager {
             let is_retry =
                 hosted.topic(key.topic_id).is_some_and(|topic| topic.failed.contains(&key.partition));
             let has_log = is_expected_to_have_log(self.me.broker, state, !is_starting && !is_retry);
+            if let Err(error) = placement.set_aside_other_topics(&tp, key.topic_id) {
+                warn!(partition = %tp, %error, "cannot set aside the log of an earlier topic with this name");
+            }
             match placement.place(&tp, has_log, preferred.as_ref()) {
                 Ok(dir) => opening.dir = Some(dir),
                 Err(reason) => error!(partition = %tp, "partition is not served: {reason}"),

@@ -50,7 +50,7 @@ pub(crate) struct Opener<'a> {
 enum Opened {
     /// The replica is open.
     Open(Box<Partition>),
-    /// The partition's directory does not exist, or holds another topic's log. The caller must search for the
+    /// The partition's directory does not exist, or may hold another topic's log. The caller must search for the
     /// log by topic ID, and create the log if the search finds none.
     Elsewhere,
     /// The log could not be opened. The error has already been reported in the broker's log output.
@@ -62,7 +62,7 @@ impl Opener<'_> {
     /// had been soft-deleted and is now restored.
     pub(crate) fn open(&self, hosted: &mut Hosted, openings: Vec<Opening>) -> Vec<Arc<Partition>> {
         let opened = if openings.len() < MAX_OPEN_THREADS {
-            openings.iter().map(|opening| self.open_one(opening)).collect()
+            openings.iter().map(|opening| self.open_in_place(opening)).collect()
         } else {
             self.open_in_parallel(&openings)
         };
@@ -109,7 +109,7 @@ impl Opener<'_> {
             let threads: Vec<_> = openings
                 .chunks(share)
                 .map(|chunk| {
-                    let work = || chunk.iter().map(|opening| self.open_one(opening)).collect::<Vec<_>>();
+                    let work = || chunk.iter().map(|opening| self.open_in_place(opening)).collect::<Vec<_>>();
                     (chunk.len(), scope.spawn(work))
                 })
                 .collect();
@@ -120,6 +120,15 @@ impl Opener<'_> {
                 .flat_map(|(count, thread)| thread.join().unwrap_or_else(|_| nothing(count)))
                 .collect()
         })
+    }
+
+    /// Opens the log at the partition's path, unless the topic's own log may be elsewhere.
+    fn open_in_place(&self, opening: &Opening) -> Opened {
+        let lacks_id = |dir: &Arc<LogDir>| matches!(dir.topic_id(&opening.partition()), Ok(None));
+        if (self.may_have_closed_logs)(opening.topic.id) && opening.dir.as_ref().is_some_and(lacks_id) {
+            return Opened::Elsewhere;
+        }
+        self.open_one(opening)
     }
 
     fn open_one(&self, opening: &Opening) -> Opened {
@@ -224,8 +233,7 @@ fn open_log(
         return Ok(None);
     }
     if log.topic_id().is_none() {
-        // The log has no topic ID, because the file that stores it was lost in a power failure. Write it
-        // again.
+        // A power failure or damage has destroyed the topic ID, and no other log has it.
         log.set_topic_id(id)?;
     }
     restore_log_start(&mut log, dir.open_mode())?;

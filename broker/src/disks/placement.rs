@@ -5,8 +5,9 @@ use std::sync::Arc;
 use milena_crds::partition::PartitionState;
 use milena_node::file_remover::FileRemover;
 use milena_replicas::Hosted;
-use milena_storage::{LogDir, LogDirs, TopicPartition};
+use milena_storage::{LogDir, LogDirs, StorageError, TopicPartition};
 use tracing::{error, info};
+use uuid::Uuid;
 
 /// Granularity in bytes for comparing directory sizes. Ties are broken by partition count.
 const SIZE_GRANULARITY: u64 = 64 << 20;
@@ -40,6 +41,27 @@ impl<'a> Placement<'a> {
             }
         }
         Placement { dirs, choices, remover }
+    }
+
+    /// Sets the logs of other topics aside if several directories have a log of this name. A power loss can undo the
+    /// removal of a deleted topic's log, and keep its successor on another disk.
+    ///
+    /// # Errors
+    /// A topic ID cannot be read, or a directory cannot be renamed.
+    pub(crate) fn set_aside_other_topics(
+        &self,
+        tp: &TopicPartition,
+        topic_id: Uuid,
+    ) -> Result<(), StorageError> {
+        let holding = if self.choices.len() > 1 { self.dirs.holding(tp) } else { Vec::new() };
+        if holding.len() < 2 {
+            return Ok(());
+        }
+        let ids = holding.iter().map(|dir| dir.topic_id(tp)).collect::<Result<Vec<_>, _>>()?;
+        let wanted = ids.contains(&Some(topic_id)).then_some(topic_id);
+        // If no log has the topic ID, a log without an ID may be the topic's.
+        let mut others = holding.iter().zip(ids).filter(|(_, id)| *id != wanted);
+        others.try_for_each(|(dir, _)| dir.set_aside(tp).map(drop))
     }
 
     /// Returns the log directory that holds the partition's log. For a new log, returns the directory that a
@@ -177,6 +199,24 @@ mod tests {
             .place(&tp, false, None)
             .unwrap_err();
         assert!(refused.contains("a/twice-0") && refused.contains("b/twice-0"), "{refused}");
+    }
+
+    #[test]
+    fn log_of_an_earlier_topic_on_another_disk_is_set_aside() {
+        let folder = tempfile::tempdir().unwrap();
+        let dirs = LogDirs::open(&paths(&folder), OWNER).unwrap();
+        let tp = TopicPartition::new("reused", 0);
+        let id = ids::random();
+        log(&dirs.opened()[0], &tp);
+        dirs.opened()[1].create_log(&tp, id, Arc::default(), 0).unwrap();
+        let mut placement = Placement::new(&dirs, &Hosted::default(), FileRemover::default());
+        placement.set_aside_other_topics(&tp, id).unwrap();
+        assert_eq!(placement.place(&tp, true, None).unwrap().path(), dirs.opened()[1].path());
+        assert_eq!(dirs.opened()[0].closed(|_| false).unwrap().len(), 1, "the earlier log is kept");
+
+        dirs.opened()[2].create_log(&tp, id, Arc::default(), 0).unwrap();
+        placement.set_aside_other_topics(&tp, id).unwrap();
+        assert!(placement.place(&tp, true, None).is_err(), "two copies of one topic need an administrator");
     }
 
     #[test]

@@ -55,6 +55,8 @@ pub(crate) fn closed(dir: &LogDir, hosted: &Hosted) -> Result<Vec<PartitionDir>,
 /// topic's log at that path is moved out of the way first. Returns the log directory of each log found.
 /// The disks are searched only if `may_exist` accepts one of the topic IDs.
 ///
+/// A log at that path that has lost its topic ID counts as found, unless another log has the ID.
+///
 /// # Errors
 /// A directory cannot be read or modified.
 pub(crate) fn relocate_by_topic_id(
@@ -63,11 +65,18 @@ pub(crate) fn relocate_by_topic_id(
     wanted: &[(TopicPartition, Uuid)],
     may_exist: impl Fn(Uuid) -> bool,
 ) -> Result<HashMap<TopicPartition, Arc<LogDir>>, StorageError> {
+    let mut found = HashMap::new();
     for (tp, _) in wanted {
-        dirs.holding(tp).into_iter().try_for_each(|dir| dir.set_aside(tp).map(drop))?;
+        for dir in dirs.holding(tp) {
+            if dir.topic_id(tp)?.is_some() {
+                dir.set_aside(tp)?;
+            } else {
+                found.insert(tp.clone(), dir.clone());
+            }
+        }
     }
     if !wanted.iter().any(|(_, id)| may_exist(*id)) {
-        return Ok(HashMap::new());
+        return Ok(found);
     }
     let mut closed_topics: HashMap<(Uuid, i32), (&Arc<LogDir>, PartitionDir)> = HashMap::new();
     for dir in dirs.in_service() {
@@ -77,9 +86,11 @@ pub(crate) fn relocate_by_topic_id(
             }
         }
     }
-    let mut found = HashMap::new();
     for (tp, id) in wanted {
         if let Some((dir, log)) = closed_topics.remove(&(*id, tp.partition())) {
+            if let Some(without_id) = found.remove(tp) {
+                without_id.set_aside(tp)?;
+            }
             dir.rename_to_partition(&log, tp)?;
             info!(partition = %tp, topic_id = %id, from = %log.path.display(), "found the log by topic ID and moved it into place");
             found.insert(tp.clone(), dir.clone());

@@ -1,4 +1,5 @@
-//! Reports what an unclean election would keep, and what past elections have lost (safety rule 8).
+//! Reports what an unclean election would keep, and what past elections and faulty sync journals have lost (safety
+//! rules 8 and 31).
 
 use std::{sync::Arc, time::Duration};
 
@@ -8,8 +9,9 @@ use milena_admin::ElectionNotice;
 use milena_archive::tier::HistoryEnd;
 use milena_archive_io::Archiver;
 use milena_node::node::Node;
-use milena_reasons::Reason;
+use milena_reasons::{Reason, condition_type::LOG_DIRECTORIES};
 use milena_replicas::{HistorySource, Partition, RecoveryReport, clock};
+use milena_storage::{JournalFault, LogDir};
 use tokio::time::{Instant, timeout_at};
 
 /// Maximum number of offline partitions, and of past elections, that one broker describes.
@@ -18,14 +20,16 @@ const MAX_PARTITIONS: usize = 1000;
 const BUCKET_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum number of partitions that are looked up in the bucket concurrently.
 const MAX_CONCURRENT: usize = 16;
-/// Time for which an election is reported, in milliseconds.
+/// Time for which an election or a faulty sync journal is reported, in milliseconds.
 const REPORT_MS: i64 = 24 * 60 * 60 * 1000;
 
 /// Returns one notice for each partition and finding.
 pub(crate) async fn elections(archiver: &Archiver) -> Vec<ElectionNotice> {
     let node = &*archiver.node;
     let (view, deadline) = (node.view(), Instant::now() + BUCKET_TIMEOUT);
-    let (mut notices, mut lookups) = (Vec::new(), Vec::new());
+    let mut notices: Vec<_> =
+        node.dirs.opened().iter().filter_map(|dir| describe_journal(node, dir)).collect();
+    let mut lookups = Vec::new();
     for replica in
         view.hosted.replicas().filter(|replica| replica.state().leader.is_none()).take(MAX_PARTITIONS)
     {
@@ -58,6 +62,25 @@ pub(crate) async fn elections(archiver: &Archiver) -> Vec<ElectionNotice> {
 fn notice(node: &Node, replica: &Partition, reason: Reason, finding: &str) -> ElectionNotice {
     let message = format!("{}: {finding}", replica.name());
     ElectionNotice::new(node.id, &replica.topic, replica.index, reason, message)
+}
+
+fn describe_journal(node: &Node, dir: &LogDir) -> Option<ElectionNotice> {
+    let report = dir.journal_report().filter(|it| clock::now_ms().saturating_sub(it.time_ms) < REPORT_MS)?;
+    let (reason, finding) = match report.fault {
+        JournalFault::Damaged => (Reason::JournalDamaged, "was damaged"),
+        JournalFault::Foreign => {
+            (Reason::JournalForeign, "was foreign: it belonged to another data directory or log generation")
+        }
+    };
+    let message = format!(
+        "at {}, the sync journal in {} {finding}. If the machine had lost power, acknowledged records that no other \
+         replica has may be lost. Check the disk, and the newest records of the partitions with PossibleLoss",
+        format_time(report.time_ms / 1000 * 1000),
+        dir.path().display()
+    );
+    let mut notice = ElectionNotice::new(node.id, "", -1, reason, message);
+    LOG_DIRECTORIES.clone_into(&mut notice.condition.kind);
+    Some(notice)
 }
 
 async fn describe_bucket(node: &Node, replica: Arc<Partition>, deadline: Instant) -> Option<ElectionNotice> {

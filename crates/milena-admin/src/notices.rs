@@ -17,9 +17,9 @@ use crate::{Cluster, conditions::TIMEOUT};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct ElectionNotice {
-    /// The topic's name.
+    /// The topic's name. It is empty if the notice is about a data directory.
     pub topic: String,
-    /// The partition index, or -1 for the committed offsets of consumer groups.
+    /// The partition index, or -1 for a data directory and for the committed offsets of consumer groups.
     pub partition: i32,
     /// The broker's report.
     #[serde(flatten)]

@@ -309,6 +309,7 @@ reasons! {
         SurvivingRecords => "A partition has no leader. The message says how far a replica or the bucket reaches.",
         [UncleanElection PossibleLoss] => "What an election has kept, and the offset from which records may be lost.",
         RecordsLost => "A partition lacks records that a restore point still has.",
+        JournalDamaged JournalForeign => "A broker has started with a sync journal that was corrupt, or belonged to another data directory or log generation. After a power loss, it may lack acknowledged records.",
     }
     "`milena health`: holds" {
         RestoredRecords => "Restored records are spared from deletion for a while.",

@@ -47,6 +47,18 @@ impl BatchChecksum {
         self == other || (self.records_len == other.records_len && self.of_records() == other.of_records())
     }
 
+    /// Returns the fields, for storing them.
+    #[must_use]
+    pub fn to_parts(self) -> [u32; 3] {
+        [self.whole, self.header, self.records_len]
+    }
+
+    /// Reverses [`BatchChecksum::to_parts`].
+    #[must_use]
+    pub fn from_parts([whole, header, records_len]: [u32; 3]) -> Self {
+        Self { whole, header, records_len }
+    }
+
     fn of_records(self) -> u32 {
         let len = usize::try_from(self.records_len).unwrap_or(usize::MAX);
         self.whole ^ crc32c::crc32c_combine(self.header, 0, len)

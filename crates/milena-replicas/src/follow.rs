@@ -180,10 +180,10 @@ impl Partition {
         self.followers.add(follower);
     }
 
-    /// Returns whether the log must be flushed before this replica reports its log end offset. If
+    /// Returns whether the log must be flushed before this replica reports its log's offsets. If
     /// so, `waiter` is woken after the next flush.
     pub fn waits_for_disk(&self, waiter: &Arc<Waiter>) -> bool {
-        let is_behind = |log: &mut Log| log.durable_end() < log.log_end_offset();
+        let is_behind = |log: &mut Log| log.durable_end() < log.log_end_offset() || log.awaits_start_sync();
         if !self.with_log(is_behind).unwrap_or(false) || self.reader().check_writable().is_err() {
             return false;
         }

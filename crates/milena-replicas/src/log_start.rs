@@ -1,19 +1,21 @@
 //! Saves a changed log start offset in the log's directory. The data directory's checkpoint is written only once
 //! a minute, and is ignored if it is damaged. Without this second copy, deleted records would be served again.
+//! A replica that syncs its records also syncs this file before it reports the offset (safety rule 30).
 
-use std::{fs, io::Write as _, sync::atomic::Ordering};
+use std::{
+    fs,
+    io::{self, Write as _},
+    sync::atomic::Ordering,
+};
 
 use milena_crds::names::SHARE_STATE_TOPIC;
 use milena_isolation::aside;
 use milena_records::crc32c;
-use milena_storage::{Log, OpenMode, StorageError};
+use milena_storage::{LOG_START_FILE, Log, OpenMode, StorageError};
 use tracing::{info, warn};
 
 use crate::Partition;
 
-/// File in the log's directory that holds the offset and a checksum. Earlier releases wrote only the offset. They
-/// remove a file that has a checksum, so they never leave it outdated.
-const FILE: &str = "log-start-offset";
 /// Number of digits of the offset. The width is fixed, so one write replaces the whole content.
 const DIGITS: usize = 20;
 
@@ -47,11 +49,21 @@ fn current(log: &Log) -> String {
     encode(log, log.log_start_offset(), log.reader().replicated_log_start() == log.log_start_offset())
 }
 
-/// Saves the log start offset. Like an append, the write survives a process crash but is not synced.
+fn write(log: &Log) -> io::Result<()> {
+    let path = log.dir().join(LOG_START_FILE);
+    fs::File::options()
+        .write(true)
+        .create(true)
+        .truncate(false)
+        .open(path)?
+        .write_all(current(log).as_bytes())
+}
+
+/// Saves the log start offset. Like an append, the write is synced in the background if the log syncs its records.
 pub(crate) fn save(log: &Log) {
-    let text = current(log);
-    let file = fs::File::options().write(true).create(true).truncate(false).open(log.dir().join(FILE));
-    if let Err(error) = file.and_then(|mut file| file.write_all(text.as_bytes())) {
+    let Err(error) = write(log) else { return log.note_start_saved() };
+    // A full disk may refuse the file, and deleting records is the way to free it.
+    if !log.config().syncs_records() || aside(true, || log.checkpoint_start()).is_err() {
         warn!(log = %log.dir().display(), %error, "cannot save the log start offset; it is saved with the next checkpoint");
     }
 }
@@ -62,7 +74,8 @@ pub(crate) fn save(log: &Log) {
 /// # Errors
 /// The log is not writable.
 pub fn restore_log_start(log: &mut Log, mode: OpenMode) -> Result<(), StorageError> {
-    let path = log.dir().join(FILE);
+    let path = log.dir().join(LOG_START_FILE);
+    let mut is_current = false;
     if let Ok(bytes) = fs::read(&path) {
         let is_in_range =
             |(offset, _): &(i64, bool)| (log.log_start_offset()..=log.log_end_offset()).contains(offset);
@@ -72,18 +85,35 @@ pub fn restore_log_start(log: &mut Log, mode: OpenMode) -> Result<(), StorageErr
                 log.mark_start_unconfirmed();
             }
         }
-        if bytes == current(log).as_bytes() {
-            return Ok(());
+        let text = current(log);
+        is_current = bytes == text.as_bytes();
+        // Overwrite the file if possible, because a power loss could leave a new one empty.
+        if !is_current && (bytes.len() > text.len() || log.log_start_offset() == 0) {
+            let _ = fs::remove_file(path);
         }
-        let _ = fs::remove_file(path);
     }
-    if log.log_start_offset() > 0 {
-        save(log);
+    if log.log_start_offset() == 0 {
+        return Ok(());
+    }
+    if !is_current && let Err(error) = write(log) {
+        warn!(log = %log.dir().display(), %error, "cannot save the log start offset; it is saved with the next checkpoint");
+    }
+    if mode == OpenMode::SameBoot {
+        // The crashed process may not have synced the file.
+        log.note_start_saved();
     }
     Ok(())
 }
 
 impl Partition {
+    /// Returns the log start offset. If this replica syncs its records, omits deletions that are not synced yet.
+    pub fn durable_log_start(&self) -> i64 {
+        let syncs_records =
+            self.syncs_every_write.load(Ordering::Acquire) || self.config.load().log.syncs_records();
+        let reader = self.reader();
+        if syncs_records { reader.synced_log_start() } else { reader.log_start_offset() }
+    }
+
     /// Returns the leader epoch at the log start offset, and that offset, if a deletion has set it.
     pub fn last_deletion(&self) -> Option<(i32, i64)> {
         let reader = self.reader();

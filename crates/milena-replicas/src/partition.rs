@@ -278,7 +278,7 @@ impl Partition {
         let state = self.state();
         let others = state.replicas.iter().filter(|id| **id != self.me.broker && is_up(**id));
         let lowest = others.map(|id| self.followers.log_start_of(*id)).min();
-        lowest.unwrap_or(i64::MAX).min(self.reader().log_start_offset()).min(self.start_in_manifest())
+        lowest.unwrap_or(i64::MAX).min(self.durable_log_start()).min(self.start_in_manifest())
     }
 
     /// Returns the high watermark. Consumers can read the records below it.

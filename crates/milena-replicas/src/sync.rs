@@ -40,6 +40,13 @@ impl Partition {
         }
     }
 
+    /// Syncs the topic ID of a new log if this replica syncs its records. Call this after [`Partition::act_on`].
+    pub fn sync_new_topic_id(&self) {
+        if self.reader().has_new_topic_id() {
+            self.with_log(|log| log.sync_new_topic_id());
+        }
+    }
+
     /// Waits until the log has no outstanding sync, or has failed.
     pub async fn wait_for_sync(&self) {
         let waiter = Arc::<Waiter>::default();
@@ -161,6 +168,26 @@ mod tests {
         partition.set_zones(&[(0, "a".into()), (1, "a".into())].into_iter().collect());
         assert!(partition.waits_for_disk(&waiter));
         flush(&partition);
+        assert!(!partition.waits_for_disk(&waiter));
+    }
+
+    #[test]
+    fn deletion_is_reported_after_its_sync() {
+        let dir = tempfile::tempdir().unwrap();
+        let (partition, waiter) = (leads_in(dir.path(), 4), Arc::default());
+        set_mode(&partition, "durable");
+        partition.write_test_batch(&one_record()).unwrap();
+        flush(&partition);
+        partition.delete_records(1).unwrap();
+        assert_eq!(partition.low_watermark(|_| false), 0);
+        assert!(partition.waits_for_disk(&waiter), "a follower's next fetch reports its log start offset");
+        flush(&partition);
+        assert_eq!(partition.low_watermark(|_| false), 1);
+        assert!(!partition.waits_for_disk(&waiter));
+
+        set_mode(&partition, "kafka");
+        partition.delete_records(2).unwrap();
+        assert_eq!(partition.low_watermark(|_| false), 2);
         assert!(!partition.waits_for_disk(&waiter));
     }
 

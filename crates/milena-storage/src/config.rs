@@ -84,6 +84,11 @@ impl TierConfig {
 }
 
 impl LogConfig {
+    /// Returns whether writes wait for syncs, as `flush.messages` requires.
+    pub fn syncs_records(&self) -> bool {
+        self.flush_messages != i64::MAX
+    }
+
     /// Returns how durably the leader epoch checkpoint must be written. Normally it only has to survive a
     /// process crash, because recovery can rebuild the epochs from the batches. For a compacted log it must
     /// also survive a power loss, because compaction has removed some batches.

@@ -47,7 +47,12 @@ use parking_lot::Mutex;
 use rustix::io::Errno;
 use uuid::Uuid;
 
-use crate::{error::StorageError, fs, journal, log::OpenMode};
+use crate::{
+    error::StorageError,
+    fs,
+    journal::{self, JournalReport},
+    log::OpenMode,
+};
 use checkpoints::Checkpoints;
 use generation::{DirAtStartup, GenerationFile};
 use lock::DirLock;
@@ -77,6 +82,7 @@ pub struct LogDir {
     witness: Arc<Witness>,
     ignores_case: bool,
     mode: OpenMode,
+    journal_report: Option<JournalReport>,
     checkpoints: Arc<Checkpoints>,
     disk: Arc<Disk>,
     _lock: DirLock,
@@ -89,6 +95,7 @@ struct LockedDir {
     path: PathBuf,
     meta: Meta,
     clean: bool,
+    journal_report: Option<JournalReport>,
     checkpoints: Checkpoints,
     disk: Arc<Disk>,
     lock: DirLock,
@@ -103,13 +110,13 @@ impl LockedDir {
         let meta = Meta::load_or_create(path, owner)?;
         let clean = clean_shutdown::exists(path) && !sync_failed::exists(path);
         let generation = GenerationFile::read(path)?.map(|stored| stored.generation());
-        journal::replay(path, &disk, generation, clean).inspect_err(|error| {
+        let journal_report = journal::replay(path, &disk, generation, clean).inspect_err(|error| {
             if error.is_failed_disk() {
                 sync_failed::note(path);
             }
         })?;
         let checkpoints = Checkpoints::load(path)?;
-        Ok(LockedDir { path: path.to_path_buf(), meta, clean, checkpoints, disk, lock })
+        Ok(LockedDir { path: path.to_path_buf(), meta, clean, journal_report, checkpoints, disk, lock })
     }
 
     fn startup_state(&mut self) -> Result<DirAtStartup, StorageError> {
@@ -172,7 +179,7 @@ impl LockedDir {
     }
 
     fn open(self, boot: GenerationFile) -> Result<LogDir, StorageError> {
-        let LockedDir { path, meta, clean, checkpoints, disk, lock } = self;
+        let LockedDir { path, meta, clean, journal_report, checkpoints, disk, lock } = self;
         let last_epoch = broker_epoch::read(&path)?;
         let (mark, ignores_case) = (LogMark::read(&path, &disk, boot.boot_id())?, lock::ignores_case(&path));
         let mode = match (clean, boot.is_recovered()) {
@@ -209,6 +216,7 @@ impl LockedDir {
             witness,
             ignores_case,
             mode,
+            journal_report,
             checkpoints,
             disk,
             _lock: lock,
@@ -283,6 +291,11 @@ impl LogDir {
         self.mode
     }
 
+    /// Returns the latest fault that this or an earlier startup has found in the sync journal.
+    pub fn journal_report(&self) -> Option<JournalReport> {
+        self.journal_report
+    }
+
     /// Records that all logs have been opened and recovered, so that a startup after a later process crash
     /// verifies only the end of each log. Without this call, the next startup may run a full recovery.
     ///
@@ -302,9 +315,9 @@ impl LogDir {
     /// # Errors
     /// The sync fails, or the marker cannot be written.
     pub fn mark_clean_shutdown(&self, broker_epoch: i64) -> Result<(), StorageError> {
-        self.disk.journal().stop(&self.disk);
+        let journaled = self.disk.journal().stop(&self.disk);
         self.sync_all()?;
-        self.disk.journal().reset().inspect_err(|error| self.fail(error))?;
+        self.disk.journal().reset(&self.disk, &journaled).inspect_err(|error| self.fail(error))?;
         // If Apache Kafka used this directory before, it may use it again. So write the broker epoch that
         // Kafka assigned: Kafka's controller treats a shutdown as unclean if the clean shutdown marker has
         // any other epoch.

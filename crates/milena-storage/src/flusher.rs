@@ -13,6 +13,7 @@ use std::{
 use parking_lot::{Condvar, Mutex};
 
 use crate::{
+    concurrent::sync_concurrently,
     dir::Disk,
     error::StorageError,
     log::{FlushTask, Shared},
@@ -210,13 +211,15 @@ fn sync(disk: &Arc<Disk>, logs: &[Arc<Shared>], costs: SyncCosts) {
         log.flush.clear_queued();
     }
     disk.journal().note_file_syncs(disk, logs);
-    let unsynced = logs.iter().filter(|log| log.synced_end() < log.log_end_offset());
+    let unsynced =
+        logs.iter().filter(|log| log.synced_end() < log.log_end_offset() || log.start_file.is_unsynced());
     let tasks: Vec<FlushTask> = unsynced.filter_map(FlushTask::of).map(FlushTask::with_journal).collect();
     let files = tasks.iter().map(FlushTask::files).sum();
     let method = costs.method(files, disk.journal().journaled_segments(), disk.supports_syncfs());
     let begun = Instant::now();
     match method {
-        SyncMethod::EachFile => sync_each_file(tasks),
+        SyncMethod::EachFile if disk.supports_syncfs() => sync_each_file(tasks),
+        SyncMethod::EachFile => sync_files_concurrently(tasks),
         SyncMethod::WholeFileSystem => sync_file_system(disk, tasks),
     }
     disk.flusher().queue.lock().costs.note(method, files, begun.elapsed());
@@ -234,6 +237,14 @@ fn retry_if_out_of_resources(log: &Arc<Shared>, result: Result<i64, StorageError
 fn sync_each_file(tasks: impl IntoIterator<Item = FlushTask>) {
     for task in tasks {
         retry_if_out_of_resources(&task.log(), task.run());
+    }
+}
+
+/// Syncs several logs at a time, on a file system where no single call can serve a large round.
+fn sync_files_concurrently(tasks: Vec<FlushTask>) {
+    let results = sync_concurrently(&tasks, FlushTask::sync);
+    for (task, synced) in tasks.into_iter().zip(results) {
+        retry_if_out_of_resources(&task.log(), task.finish(synced));
     }
 }
 

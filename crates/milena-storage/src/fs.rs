@@ -155,6 +155,11 @@ pub(crate) fn sync_all(file: &File) -> io::Result<()> {
     os::sync_all(file)
 }
 
+/// Returns the maximum number of threads that sync a set of files together.
+pub(crate) fn max_concurrent_syncs() -> usize {
+    os::max_concurrent_syncs()
+}
+
 /// Drops a file from the page cache, so that reads see the disk. After a failed sync, the cache can hold data
 /// that never reached the disk.
 pub(crate) fn drop_cache(file: &File) -> io::Result<()> {

@@ -2,17 +2,18 @@
 //! appends to many logs are instead copied to one journal file, so that they share a write and a sync.
 //!
 //! A data directory has two journal files, which are used in turn. A checkpoint syncs the segments that the
-//! older file refers to, and then empties it. After a crash, [`replay`] writes the entries back to their
-//! segments before the logs are recovered. A log that the journal cannot take syncs its own files.
+//! older file refers to, advances their recovery points, and then empties the file. After a crash, [`replay`] writes
+//! the entries back to their segments before the logs are recovered. A log that the journal cannot take syncs its own
+//! files.
 //!
 //! # Invariants
 //!
 //! 1. A log is journaled only after a completed file sync covered its [`Token`], its directory and its segments.
 //! 2. Entries hold only published bytes, and continue from the last durable position.
-//! 3. A round advances a log's durable end only if its token is still valid, and never its recovery point.
+//! 3. A round advances a log's durable end, and a checkpoint its recovery point, only if its token is still valid.
 //! 4. The token is revoked before published bytes change.
 //! 5. A journal file is reused only after a checkpoint.
-//! 6. Replay creates no file and writes nothing beyond a gap. It empties the journal only after a sync.
+//! 6. Replay creates no segment and writes nothing beyond a gap. It empties the journal only after a sync.
 
 mod checkpoint;
 mod file;
@@ -20,6 +21,7 @@ mod format;
 mod log_state;
 mod planted;
 mod replay;
+mod report;
 #[cfg(test)]
 pub(crate) mod testing;
 #[cfg(test)]
@@ -31,6 +33,7 @@ pub(crate) use log_state::{FileSync, JournalState};
 #[cfg(test)]
 pub(crate) use planted::{Bug, plant};
 pub(crate) use replay::replay;
+pub use report::{JournalFault, JournalReport};
 
 use std::{
     fs::File,
@@ -44,7 +47,10 @@ use std::{
 
 use parking_lot::{Mutex, MutexGuard};
 
-use crate::{Generation, dir::Disk, error::StorageError, fs, log::Shared, num::to_u64};
+use crate::{
+    Generation, concurrent::try_sync_concurrently, dir::Disk, error::StorageError, fs, log::Shared,
+    num::to_u64,
+};
 use file::JournalFile;
 use format::{Header, RoundBuilder};
 use log_state::Pending;
@@ -287,19 +293,32 @@ impl Journal {
         file.age().is_some() || self.needs_checkpoint.load(Ordering::Acquire)
     }
 
-    /// Prevents further rounds and checkpoints, and waits for those in progress.
-    pub(crate) fn stop(&self, disk: &Disk) {
+    /// Prevents further rounds and checkpoints, and waits for those in progress. Returns the segment files that have
+    /// entries.
+    pub(crate) fn stop(&self, disk: &Disk) -> Vec<PathBuf> {
         self.is_stopped.store(true, Ordering::Release);
         self.threads.stop();
+        let mut segments = Vec::new();
         for file in &self.files {
             // A failed disk may never complete a write.
             let file = if disk.failure().is_some() { file.try_lock() } else { Some(file.lock()) };
-            file.into_iter().for_each(|mut file| file.release_segments());
+            if let Some(mut file) = file {
+                segments.extend(file.segments().map(|journaled| journaled.segment.path()));
+                file.release_segments();
+            }
         }
+        segments.sort_unstable();
+        segments.dedup();
+        segments
     }
 
-    /// Empties the files of a stopped journal. Call this only after the whole directory was synced.
-    pub(crate) fn reset(&self) -> Result<(), StorageError> {
+    /// Empties the files of a stopped journal, which had entries for `segments`. Call this only after the whole
+    /// directory was synced.
+    pub(crate) fn reset(&self, disk: &Disk, segments: &[PathBuf]) -> Result<(), StorageError> {
+        if !disk.supports_syncfs() {
+            // The sync of the directory may have hidden a lost write.
+            try_sync_concurrently(segments, |path| fs::sync_existing(path))?;
+        }
         [self.inactive(), self.active()].into_iter().try_for_each(|file| file.lock().reset())
     }
 }

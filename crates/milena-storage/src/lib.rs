@@ -26,6 +26,7 @@ mod ballast;
 mod checkpoint;
 mod cleaner;
 pub mod clock;
+mod concurrent;
 mod config;
 mod device;
 mod dir;
@@ -53,6 +54,7 @@ mod writeback;
 
 pub use ballast::with_ballast;
 pub use cleaner::{CleanStats, CleanTask, Cleanable, Cleaned, CleanerLimits, Compaction, Pace, Throttle};
+pub use concurrent::for_each_concurrently;
 pub use config::{LogConfig, TierConfig};
 pub use dir::{
     CheckpointedOffsets, Generation, KafkaDir, LastIncarnation, LogDir, LogDirs, Owner, PartitionDir,
@@ -62,9 +64,10 @@ pub use epochs::{EpochEnd, EpochEntry};
 pub use error::StorageError;
 pub use fs::{StagedFile, StateFile};
 pub use garbage::Garbage;
+pub use journal::{JournalFault, JournalReport};
 pub use log::{
-    ActiveSegment, AppendInfo, Findings, Log, LogStart, OpenMode, RecoveryReport, Repair, RepairSource,
-    SealedSegment, SegmentStatus, Verification,
+    ActiveSegment, AppendInfo, Findings, LOG_START_FILE, Log, LogStart, OpenMode, RecoveryReport, Repair,
+    RepairSource, SealedSegment, SegmentStatus, Verification,
 };
 pub use producer::{Check, Origin, ProducerError, ProducerState};
 pub use read_ahead::{ReadAhead, limit_read_ahead, read_ahead_if};

@@ -9,6 +9,7 @@ mod last_batch;
 mod open;
 mod placeholder;
 mod preallocation;
+mod recent_batches;
 mod recover;
 mod repair;
 mod replay;
@@ -16,12 +17,14 @@ mod retention;
 mod roll;
 mod shared;
 mod snapshots;
+mod start_file;
 mod summaries;
 mod tiers;
 mod truncate;
 mod verify;
 mod wipe;
 
+pub(crate) use cut_files::cut_file_path;
 pub(crate) use end::reaches;
 pub(crate) use replay::{marker_of, read_marker};
 pub(crate) use shared::{Offsets, Shared};
@@ -30,10 +33,14 @@ pub use append::AppendInfo;
 pub(crate) use flush::FlushTask;
 pub use open::{LogStart, OpenMode, RecoveryReport};
 pub use repair::{Repair, RepairSource};
+pub use start_file::LOG_START_FILE;
 pub use tiers::{ActiveSegment, SealedSegment};
 pub use verify::{Findings, SegmentStatus, Verification};
 
-use std::{path::Path, sync::Arc};
+use std::{
+    path::Path,
+    sync::{Arc, atomic::Ordering},
+};
 
 use uuid::Uuid;
 
@@ -113,7 +120,7 @@ impl Log {
         self.topic_id
     }
 
-    /// Writes `partition.metadata` if the topic ID is unknown. The file can be lost in a power loss.
+    /// Writes `partition.metadata` if the topic ID is unknown. The file is not synced.
     ///
     /// # Errors
     /// The file cannot be written.
@@ -121,8 +128,21 @@ impl Log {
         if self.topic_id.is_none() {
             metadata::write(&self.shared.dir, id)?;
             self.topic_id = Some(id);
+            self.shared.has_new_topic_id.store(true, Ordering::Release);
         }
         Ok(())
+    }
+
+    /// Syncs a new `partition.metadata` if the log syncs its records. Call this before the first append, because another
+    /// topic could adopt records that reach the disk without their topic ID. A failure makes the log reject writes.
+    pub fn sync_new_topic_id(&self) {
+        if self.shared.has_new_topic_id.swap(false, Ordering::AcqRel)
+            && self.config.syncs_records()
+            && let Err(error) = metadata::sync(&self.shared.dir)
+            && !error.leaves_log_intact()
+        {
+            self.shared.sync_failed(&error);
+        }
     }
 
     /// Returns the current config.
@@ -133,7 +153,7 @@ impl Log {
     /// Replaces the config. It applies from the next append or retention check.
     pub fn set_config(&mut self, config: Arc<LogConfig>) {
         self.config = config;
-        if self.unflushed_records() > 0 {
+        if self.unflushed_records() > 0 || self.shared.start_file.is_unsynced() {
             self.request_flush();
         }
     }

@@ -4,6 +4,7 @@
 mod earlier;
 mod entry;
 mod memory;
+mod recent_batches;
 mod snapshot;
 
 use std::collections::{BTreeMap, HashMap};

@@ -89,6 +89,11 @@ impl LogReader {
         self.shared.durable_end(flush_messages)
     }
 
+    /// Returns whether [`Log::sync_new_topic_id`](crate::Log::sync_new_topic_id) is due.
+    pub fn has_new_topic_id(&self) -> bool {
+        self.shared.has_new_topic_id.load(Ordering::Acquire)
+    }
+
     /// Returns the last stable offset: the high watermark, or the first offset of an undecided transaction if
     /// that is lower. A transaction is decided once the high watermark has passed its marker.
     pub fn last_stable_offset(&self, high_watermark: i64) -> i64 {

@@ -25,6 +25,8 @@ pub(crate) const LOG_FILES: &[(u8, &str)] = &[
     (b'X', "00000000000000000005.txnindex"),
     (b's', "00000000000000000005.snapshot"),
     (b'S', "00000000000000000009.snapshot"),
+    (b'r', "00000000000000000005.recent-batches.tmp"),
+    (b'R', "00000000000000000009.recent-batches.tmp"),
     (b'e', "leader-epoch-checkpoint"),
     (b'p', "partition.metadata"),
     (b'm', ".segment-summaries.tmp"),
@@ -44,7 +46,7 @@ pub(crate) fn log(input: &[u8]) {
         let mut content = content.to_vec();
         match kind {
             b'l' | b'L' if flags & 1 > 0 => repair::batches(&mut content),
-            b's' | b'S' if flags & 1 > 0 => repair::snapshot(&mut content),
+            b's' | b'S' | b'r' | b'R' if flags & 1 > 0 => repair::snapshot(&mut content),
             _ => {}
         }
         files::put(&folder.path().join(name), &content);
@@ -148,6 +150,7 @@ pub(crate) const DIRECTORY_FILES: &[(u8, &str)] = &[
     (b'c', "cleaner-offset-checkpoint"),
     (b'k', ".kafka_cleanshutdown"),
     (b'f', "sync-failed"),
+    (b'j', "sync-journal-fault"),
     (b'p', "sample-0/partition.metadata"),
     (b'e', "sample-0/leader-epoch-checkpoint"),
     (b'E', "sample-0/.leader-epoch-checksum.tmp"),

@@ -180,8 +180,9 @@ fn write_log(path: &std::path::Path) -> Result<(), StorageError> {
     )?;
     append(&mut log, BatchBuilder::new(0), false, Origin::Client)?;
     log.roll(NOW)?;
-    for _ in 0..4 {
-        append(&mut log, BatchBuilder::new(0).compression(Compression::Lz4), false, Origin::Client)?;
+    for sequence in 1..5 {
+        let builder = BatchBuilder::new(0).producer(3, 0, sequence).compression(Compression::Lz4);
+        append(&mut log, builder, false, Origin::Client)?;
     }
     log.close_clean().map(drop)
 }

@@ -93,6 +93,19 @@ impl Checkpoints {
         saved.parent().map_or(Ok(()), fs::sync_dir)
     }
 
+    /// Raises the recovery points of some logs.
+    pub(super) fn raise_recovery_points<'a>(
+        &self,
+        points: impl Iterator<Item = (&'a TopicPartition, i64)>,
+    ) -> Result<(), StorageError> {
+        self.recovery_points.raise(points)
+    }
+
+    /// Raises a log's start offset.
+    pub(super) fn raise_log_start(&self, tp: &TopicPartition, offset: i64) -> Result<(), StorageError> {
+        self.log_start_offsets.raise([(tp, offset)].into_iter())
+    }
+
     /// Lowers a log's first dirty offset.
     pub(super) fn lower_cleaner_offset(&self, tp: &TopicPartition, offset: i64) -> Result<(), StorageError> {
         self.cleaner_offsets.lower(tp, offset)
@@ -179,6 +192,21 @@ impl Checkpoint {
 
     fn note(&self, tp: &TopicPartition, offset: i64) -> Result<(), StorageError> {
         self.change(|content| content.entries.insert(tp.clone(), offset) != Some(offset))
+    }
+
+    fn raise<'a>(
+        &self,
+        offsets: impl Iterator<Item = (&'a TopicPartition, i64)>,
+    ) -> Result<(), StorageError> {
+        self.change(|content| {
+            let mut has_changed = false;
+            for (tp, offset) in offsets {
+                let entry = content.entries.entry(tp.clone()).or_default();
+                has_changed |= *entry < offset;
+                *entry = offset.max(*entry);
+            }
+            has_changed
+        })
     }
 
     fn insert_in_memory(&self, tp: &TopicPartition, offset: i64) {

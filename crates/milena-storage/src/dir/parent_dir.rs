@@ -24,6 +24,20 @@ impl ParentDir {
         self.checkpoints.lower(&self.tp, offset)
     }
 
+    /// Durably raises the checkpointed log start offset.
+    pub(crate) fn store_log_start(&self, offset: i64) -> Result<(), StorageError> {
+        self.checkpoints.raise_log_start(&self.tp, offset)
+    }
+
+    /// Durably raises the recovery points of logs in this data directory. `points` is consumed while the checkpoint is
+    /// locked, so it can omit the logs whose truncation or deletion has begun.
+    pub(crate) fn store_recovery_points<'a>(
+        &self,
+        points: impl Iterator<Item = (&'a ParentDir, i64)>,
+    ) -> Result<(), StorageError> {
+        self.checkpoints.raise_recovery_points(points.map(|(log, point)| (&log.tp, point)))
+    }
+
     /// Durably marks the records from `offset` on as not compacted.
     pub(crate) fn lower_cleaner_offset(&self, offset: i64) -> Result<(), StorageError> {
         self.checkpoints.lower_cleaner_offset(&self.tp, offset)

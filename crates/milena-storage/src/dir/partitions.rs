@@ -118,6 +118,14 @@ impl LogDir {
         self.path.join(tp.to_string())
     }
 
+    /// Returns the topic ID in a partition's directory, or `None` if the directory or the ID is missing.
+    ///
+    /// # Errors
+    /// The file cannot be read.
+    pub fn topic_id(&self, tp: &TopicPartition) -> Result<Option<Uuid>, StorageError> {
+        metadata::read(&self.partition_path(tp))
+    }
+
     /// Lists the partitions on disk.
     ///
     /// # Errors

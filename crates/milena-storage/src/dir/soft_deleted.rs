@@ -159,6 +159,8 @@ impl LogDir {
             self.mark_unopened_soft_deleted(&log.topic_partition)?;
             self.checkpoints.forget(&log.topic_partition)?;
         }
+        // The entries of another topic with this name would hide records, or make them look synced.
+        self.checkpoints.forget(tp)?;
         fs::rename_dir(&log.path, &place)
     }
 

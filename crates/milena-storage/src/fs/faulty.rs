@@ -158,6 +158,11 @@ pub(super) fn allocate(file: &File, position: u64, len: u64) -> Result<(), Errno
     }
 }
 
+/// Other threads would bypass the simulated disk.
+pub(super) fn max_concurrent_syncs() -> usize {
+    with(|_| 1).unwrap_or_else(sys::max_concurrent_syncs)
+}
+
 pub(super) fn sync_data(file: &File) -> io::Result<()> {
     with(|disk| disk.sync(file)).unwrap_or_else(|| sys::sync_data(file))
 }

@@ -56,6 +56,10 @@ pub(super) fn is_allocation_slow() -> bool {
     super::slow_allocation::is_slow()
 }
 
+pub(super) fn max_concurrent_syncs() -> usize {
+    16
+}
+
 pub(super) fn sync_data(file: &File) -> io::Result<()> {
     file.sync_data()
 }

@@ -1,13 +1,21 @@
-//! Checkpoints, which sync the segments that a journal file refers to, so that the file can be reused.
+//! Checkpoints, which sync the segments that a journal file refers to and advance their recovery points, so that the
+//! file can be reused.
 
-use std::{collections::VecDeque, fs::File, io, path::PathBuf, sync::atomic::Ordering};
+use std::{
+    collections::VecDeque,
+    fs::File,
+    io,
+    path::PathBuf,
+    sync::atomic::{AtomicBool, Ordering},
+};
 
 use super::{
     Journal, Limits,
-    file::JournalFile,
+    log_state::JournaledSegment,
     planted::{Bug, is_planted},
 };
 use crate::{
+    concurrent::try_sync_concurrently,
     dir::Disk,
     error::StorageError,
     fs::{self, Access, not_synced},
@@ -30,29 +38,63 @@ impl Journal {
         if !is_due || !self.is_running(disk) {
             return Ok(());
         }
+        let segments: Vec<&JournaledSegment> = file.segments().collect();
         if !is_planted(Bug::ReuseWithoutSync) {
-            self.sync_segments(disk, &file)?;
+            self.sync_segments(disk, &segments)?;
         }
         // Another thread's sync may have received the error of a lost write.
+        disk.check()?;
+        advance_recovery_points(segments)?;
         disk.check()?;
         file.reset()?;
         self.needs_checkpoint.store(false, Ordering::Release);
         file.grow_if_needed(disk, limits)
     }
 
-    fn sync_segments(&self, disk: &Disk, file: &JournalFile) -> Result<(), StorageError> {
-        let is_many = file.segment_count() > FEW_FILES;
+    fn sync_segments(&self, disk: &Disk, segments: &[&JournaledSegment]) -> Result<(), StorageError> {
+        let is_many = segments.len() > FEW_FILES;
         if is_many {
-            write_back(file.segments().map(|(_, segment)| segment.path()))?;
+            write_back(segments.iter().map(|journaled| journaled.segment.path()))?;
         }
-        let mut needs_file_system = is_many && disk.supports_syncfs();
-        if !needs_file_system {
-            for (log, segment) in file.segments() {
-                needs_file_system |= !sync_segment(disk, log, segment)?;
+        let needs_file_system = AtomicBool::new(is_many && disk.supports_syncfs());
+        let sync = |journaled: &&JournaledSegment| -> Result<(), StorageError> {
+            if !sync_segment(disk, &journaled.log, &journaled.segment)? {
+                needs_file_system.store(true, Ordering::Relaxed);
             }
+            Ok(())
+        };
+        if !is_many {
+            segments.iter().try_for_each(sync)?;
+        } else if !disk.supports_syncfs() {
+            try_sync_concurrently(segments, sync)?;
         }
-        if needs_file_system { disk.sync_all_through(&self.root) } else { Ok(()) }
+        if needs_file_system.into_inner() { disk.sync_all_through(&self.root) } else { Ok(()) }
     }
+}
+
+/// Advances and stores the recovery points of synced segments. Recovery truncates a log at damage above that point,
+/// and the emptied journal file can no longer repair such damage.
+fn advance_recovery_points(mut segments: Vec<&JournaledSegment>) -> Result<(), StorageError> {
+    segments.retain(|journaled| journaled.is_current() && sync_transaction_index(journaled));
+    segments.iter().for_each(|journaled| journaled.advance_recovery_point());
+    let Some(dir) = segments.first().and_then(|first| first.log.parent_dir()) else { return Ok(()) };
+    let current = segments.iter().filter(|journaled| journaled.is_current());
+    let points = current.filter_map(|journaled| Some((journaled.log.parent_dir()?, journaled.end)));
+    match dir.store_recovery_points(points) {
+        // The next periodic checkpoint stores them.
+        Err(error) if error.is_out_of_resources() => Ok(()),
+        stored => stored,
+    }
+}
+
+/// Syncs a segment's transaction index if it has changed, because recovery trusts it up to the recovery point.
+/// Returns whether that has succeeded.
+fn sync_transaction_index(journaled: &JournaledSegment) -> bool {
+    let Err(error) = journaled.segment.sync_aborted() else { return true };
+    if !error.leaves_log_intact() {
+        journaled.log.sync_failed(&error);
+    }
+    false
 }
 
 /// Syncs a segment. Returns `false` if that does not suffice, because the file may have been renamed or removed,

@@ -4,21 +4,19 @@ use std::{
     collections::BTreeMap,
     fs::File,
     path::{Path, PathBuf},
-    sync::Arc,
     time::{Duration, Instant},
 };
 
 use super::{
     Limits, Round, Token,
     format::{BLOCK, Header},
+    log_state::JournaledSegment,
 };
 use crate::{
     dir::Disk,
     error::StorageError,
     fs::{self, failed, not_synced},
-    log::Shared,
     num::to_u64,
-    segment::Segment,
 };
 
 /// A file that fills up within this time doubles its size.
@@ -50,7 +48,7 @@ struct Content {
     position: u64,
     rounds: u64,
     /// The segments that have entries, by token and base offset.
-    segments: BTreeMap<(Token, i64), (Arc<Shared>, Arc<Segment>)>,
+    segments: BTreeMap<(Token, i64), JournaledSegment>,
 }
 
 impl JournalFile {
@@ -119,7 +117,7 @@ impl JournalFile {
         for (log, pending) in &round.logs {
             let key = (pending.token, pending.segment.base_offset);
             // Two segments with the same key cannot both have entries, because a replacement revokes the token.
-            content.segments.entry(key).or_insert_with(|| (log.clone(), pending.segment.clone()));
+            content.segments.insert(key, JournaledSegment::new(log, pending));
         }
         let head = if content.position == 0 { content.header.encode() } else { Vec::new() };
         let bytes = round.builder.finish(content.header.id, content.rounds);
@@ -131,7 +129,7 @@ impl JournalFile {
     }
 
     /// Returns the segments that have entries in this file.
-    pub(super) fn segments(&self) -> impl Iterator<Item = &(Arc<Shared>, Arc<Segment>)> {
+    pub(super) fn segments(&self) -> impl Iterator<Item = &JournaledSegment> {
         self.content.iter().flat_map(|content| content.segments.values())
     }
 

@@ -151,53 +151,77 @@ impl RoundBuilder {
     }
 }
 
-/// Consecutive valid rounds.
+/// The valid rounds in a part of a file.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Rounds<'a> {
     pub(super) entries: Vec<Entry<'a>>,
-    pub(super) count: u64,
-    /// Size in bytes, with the padding.
+    /// Number of the round after the last valid one.
+    pub(super) next_number: u64,
+    /// Position at which parsing continues with the next part, in bytes.
     pub(super) len: usize,
-    /// Whether a valid round follows the invalid one at `len`. A crash can tear only the last round.
+    /// Whether a round is missing before a valid one. A crash can tear only the last round.
     pub(super) is_damaged: bool,
 }
 
 impl Rounds<'_> {
-    /// Parses `bytes` up to the first invalid round. They start with round number `first` of a file whose header
-    /// has `id`.
+    /// Parses the rounds from number `first` on, in a part of a file whose header has `id`. Skips invalid blocks, and
+    /// stops before a later round that extends beyond `bytes`.
     pub(super) fn parse(bytes: &[u8], id: u64, first: u64) -> Rounds<'_> {
-        let (mut entries, mut len, mut count) = (Vec::new(), 0, 0);
-        let round_at = |position: usize| ParsedRound::parse(bytes.get(position..)?, id);
-        while let Some(round) = round_at(len).filter(|round| round.number == first.wrapping_add(count)) {
-            entries.extend(round.entries);
-            (len, count) = (len.saturating_add(round.len), count + 1);
+        let mut rounds = Rounds { next_number: first, ..Rounds::default() };
+        while let Some(rest) = bytes.get(rounds.len..).filter(|rest| !rest.is_empty()) {
+            let prefix = RoundPrefix::parse(rest).filter(|it| it.id == id && it.number >= rounds.next_number);
+            if rounds.len > 0 && prefix.is_some_and(|prefix| prefix.len > rest.len()) {
+                break;
+            }
+            let Some((prefix, entries)) = prefix.and_then(|it| Some((it, it.parse_entries(rest)?))) else {
+                rounds.len += BLOCK;
+                continue;
+            };
+            rounds.is_damaged |= prefix.number > rounds.next_number;
+            rounds.next_number = prefix.number.saturating_add(1);
+            rounds.len += prefix.len.next_multiple_of(BLOCK);
+            rounds.entries.extend(entries);
         }
-        let is_damaged = (len..bytes.len()).step_by(BLOCK).any(|position| round_at(position).is_some());
-        Rounds { entries, count, len, is_damaged }
+        rounds
+    }
+
+    /// Returns the header's ID as the valid round at the start of `bytes` repeats it.
+    pub(super) fn header_id(bytes: &[u8]) -> Option<u64> {
+        let prefix = RoundPrefix::parse(bytes)?;
+        prefix.parse_entries(bytes).map(|_| prefix.id)
     }
 }
 
-struct ParsedRound<'a> {
-    number: u64,
-    entries: Vec<Entry<'a>>,
-    /// Size in bytes, with the padding.
+/// The fields before a round's entries.
+#[derive(Clone, Copy)]
+struct RoundPrefix {
+    crc: u32,
+    /// Size of the round in bytes, without the padding.
     len: usize,
+    id: u64,
+    number: u64,
 }
 
-impl ParsedRound<'_> {
-    fn parse(bytes: &[u8], id: u64) -> Option<ParsedRound<'_>> {
-        let mut rest = bytes;
-        let (crc, entries_len) = (rest.try_get_u32().ok()?, to_usize(rest.try_get_u32().ok()?));
-        let (stored_id, number) = (rest.try_get_u64().ok()?, rest.try_get_u64().ok()?);
-        let len = entries_len.checked_add(ROUND_PREFIX_LEN)?;
-        if stored_id != id || crc32c(bytes.get(size_of::<u32>()..len)?) != crc {
+impl RoundPrefix {
+    fn parse(mut bytes: &[u8]) -> Option<RoundPrefix> {
+        let crc = bytes.try_get_u32().ok()?;
+        let len = to_usize(bytes.try_get_u32().ok()?).checked_add(ROUND_PREFIX_LEN)?;
+        let id = bytes.try_get_u64().ok()?;
+        let number = bytes.try_get_u64().ok()?;
+        Some(RoundPrefix { crc, len, id, number })
+    }
+
+    /// Returns the entries of the round at the start of `bytes`, or `None` if it is invalid.
+    fn parse_entries(self, bytes: &[u8]) -> Option<Vec<Entry<'_>>> {
+        if crc32c(bytes.get(size_of::<u32>()..self.len)?) != self.crc {
             return None;
         }
-        let (mut rest, mut entries) = (rest.get(..entries_len)?, Vec::new());
+        let mut rest = bytes.get(ROUND_PREFIX_LEN..self.len)?;
+        let mut entries = Vec::new();
         while !rest.is_empty() {
             entries.push(Entry::parse(&mut rest)?);
         }
-        Some(ParsedRound { number, entries, len: len.next_multiple_of(BLOCK) })
+        Some(entries)
     }
 }
 

@@ -146,6 +146,9 @@ impl Pending {
         // truncation revokes the token before it changes either.
         let State { token, cursor, revocations, .. } = *log.journal.state.lock();
         let (token, cursor, end) = (token?, cursor?, log.log_end_offset());
+        if log.start_file.is_unsynced() {
+            return None;
+        }
         let segment = log.segments().last().filter(|active| active.base_offset == cursor.segment)?.clone();
         Some(Pending { token, revocations, bytes: cursor.position..segment.size(), segment, end })
     }
@@ -184,6 +187,39 @@ impl Pending {
         state.cursor = state.cursor.map(|old| old.max(cursor));
         log.journal.end.fetch_max(self.end, Ordering::AcqRel);
         true
+    }
+}
+
+/// A segment that has entries in a journal file.
+#[derive(Debug)]
+pub(super) struct JournaledSegment {
+    pub(super) log: Arc<Shared>,
+    pub(super) segment: Arc<Segment>,
+    /// Offset below which the log's own files have all records once `segment` is synced.
+    pub(super) end: i64,
+    revocations: u64,
+}
+
+impl JournaledSegment {
+    /// Describes the segment whose latest entry is `pending`.
+    pub(super) fn new(log: &Arc<Shared>, pending: &Pending) -> JournaledSegment {
+        let Pending { segment, end, revocations, .. } = pending;
+        JournaledSegment { log: log.clone(), segment: segment.clone(), end: *end, revocations: *revocations }
+    }
+
+    /// Returns whether the log is open and still has the records of the entries.
+    pub(super) fn is_current(&self) -> bool {
+        let has_token = self.log.journal.state.lock().revocations == self.revocations;
+        (has_token || is_planted(Bug::CheckpointWithRevokedToken)) && self.log.check_writable().is_ok()
+    }
+
+    /// Records that the segment and its transaction index are synced.
+    pub(super) fn advance_recovery_point(&self) {
+        // A truncation revokes the token before it takes this lock.
+        let mut point = self.log.recovery_point.lock();
+        if self.is_current() {
+            *point = self.end.max(*point);
+        }
     }
 }
 

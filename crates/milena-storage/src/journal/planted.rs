@@ -10,6 +10,8 @@ pub(crate) enum Bug {
     SkipBytesAppendedDuringSync,
     /// Invariant 3.
     AdvanceWithRevokedToken,
+    /// Invariant 3.
+    CheckpointWithRevokedToken,
     /// Invariant 4.
     KeepToken,
     /// Invariant 4.

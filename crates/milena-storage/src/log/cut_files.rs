@@ -34,6 +34,11 @@ const CHUNK: u64 = 1 << 20;
 /// File name suffix. The full name is `<first offset>.<recovery time in ms>.cut`.
 const SUFFIX: &str = ".cut";
 
+/// Returns the path of the `.cut` file for the records from `offset` on, which a recovery removed at `now_ms`.
+pub(crate) fn cut_file_path(dir: &Path, offset: i64, now_ms: i64) -> PathBuf {
+    dir.join(file_name(offset, &format!("{now_ms}{SUFFIX}")))
+}
+
 /// A file with data that recovery truncated.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct CutFile {
@@ -109,7 +114,7 @@ impl<'a> CutFileWriter<'a> {
     }
 
     fn name(&self, offset: i64) -> PathBuf {
-        self.dir.join(format!("{offset:020}.{}{SUFFIX}", self.now_ms))
+        cut_file_path(self.dir, offset, self.now_ms)
     }
 
     /// Copies a segment's data from `position` onward to a `.cut` file, before recovery truncates the

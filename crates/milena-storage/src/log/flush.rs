@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use super::{Log, shared::Shared};
+use super::{Log, shared::Shared, start_file::StartVersion};
 use crate::{
     epochs,
     error::StorageError,
@@ -27,6 +27,8 @@ pub(crate) struct FlushTask {
     active: Option<Arc<Segment>>,
     up_to: i64,
     truncations: u64,
+    /// Set if the file with the log start offset must be synced.
+    start: Option<StartVersion>,
     /// Set if the sync journal may continue the log after this flush.
     journal: Option<FileSync>,
 }
@@ -35,7 +37,11 @@ impl FlushTask {
     /// Returns a task that syncs a log's segments to disk, or `None` if they are already synced or the log is
     /// not writable.
     pub(crate) fn of(shared: &Arc<Shared>) -> Option<FlushTask> {
-        let task = FlushTask::for_unsynced_segments(shared, shared.truncations(), shared.log_end_offset())?;
+        // Read this first, so that the log's synced records reach its synced start offset.
+        let start = shared.start_file.unsynced();
+        let mut task =
+            FlushTask::for_unsynced_segments(shared, shared.truncations(), shared.log_end_offset())?;
+        task.start = start;
         task.is_needed().then_some(task)
     }
 
@@ -61,7 +67,15 @@ impl FlushTask {
         let first = segments.partition_point(|segment| segment.base_offset < point).saturating_sub(1);
         let sealed = sealed.get(first..).unwrap_or_default().to_vec();
         let active = Some(active.clone());
-        Some(FlushTask { shared: shared.clone(), sealed, active, up_to, truncations, journal: None })
+        Some(FlushTask {
+            shared: shared.clone(),
+            sealed,
+            active,
+            up_to,
+            truncations,
+            start: None,
+            journal: None,
+        })
     }
 
     /// Extends the task so that the log's later flushes can use the sync journal.
@@ -71,7 +85,8 @@ impl FlushTask {
     }
 
     fn is_needed(&self) -> bool {
-        *self.shared.recovery_point.lock() < self.up_to && self.shared.check_writable().is_ok()
+        let has_records = *self.shared.recovery_point.lock() < self.up_to;
+        (has_records || self.start.is_some()) && self.shared.check_writable().is_ok()
     }
 
     fn segments(&self) -> impl Iterator<Item = &Arc<Segment>> {
@@ -83,9 +98,9 @@ impl FlushTask {
         self.shared.clone()
     }
 
-    /// Returns the number of segments to sync.
+    /// Returns about how many files must be synced.
     pub(crate) fn files(&self) -> usize {
-        self.segments().count()
+        self.segments().count() + usize::from(self.start.is_some())
     }
 
     /// Syncs the files and returns the new recovery point, below which everything is on disk.
@@ -127,6 +142,9 @@ impl FlushTask {
                 return Err(error);
             }
         }
+        if let Some(start) = self.start {
+            self.shared.start_file.note_synced(start);
+        }
         let mut point = self.shared.recovery_point.lock();
         if self.shared.truncations() == self.truncations && self.shared.check_readable().is_ok() {
             *point = self.up_to.max(*point);
@@ -141,6 +159,9 @@ impl FlushTask {
 
     /// Syncs each file. Pass the result to [`FlushTask::finish`].
     pub(crate) fn sync(&self) -> Result<(), StorageError> {
+        if self.start.is_some() {
+            self.shared.sync_start_file()?;
+        }
         for segment in &self.sealed {
             let synced = self.sync_log(segment).and_then(|()| {
                 IndexTable::<OffsetEntry>::sync(segment.dir(), segment.base_offset)?;
@@ -192,7 +213,7 @@ impl Log {
             return;
         }
         let Some(disk) = self.shared.disk.get() else { return };
-        if self.unflushed_records() >= messages {
+        if self.unflushed_records() >= messages || self.awaits_start_sync() {
             disk.flush(&self.shared);
         } else if ms != i64::MAX {
             let delay = u64::try_from(ms).unwrap_or(0);

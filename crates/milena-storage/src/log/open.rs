@@ -3,7 +3,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{Arc, atomic::Ordering},
 };
 
 use uuid::Uuid;
@@ -13,6 +13,7 @@ use super::{
     cut_files::{CutFile, CutFileWriter, CutFiles},
     last_batch::restore_header,
     preallocation::Preallocation,
+    recent_batches,
     recover::{
         ConfirmedEpoch, Placement, SUSPECT_TAIL, ScanDepth, has_message_before, recover_segment,
         refuse_newer_format,
@@ -113,6 +114,7 @@ impl Log {
         segments.iter().for_each(|segment| segment.close_file());
         let offsets = Offsets { log_start: 0, log_end: 0, recovery_point: 0 };
         let shared = Shared::new(dir, segments, offsets, LeaderEpochs::default());
+        shared.has_new_topic_id.store(topic_id.is_some(), Ordering::Release);
         let (snapshots, cut_files) = (Snapshots::default(), CutFiles::default());
         Log::from_parts(shared, config, topic_id, ProducerState::default(), (snapshots, cut_files), now_ms)
     }
@@ -251,7 +253,13 @@ impl Log {
             last.truncate_aborted(offsets.log_end)?;
         }
         let of_lost_records = snapshots.latest().is_some_and(|at| at > offsets.log_end);
-        let producers = load_producers(&dir, &segments, &mut snapshots, range, &config, now_ms)?;
+        let mut producers = load_producers(&dir, &segments, &mut snapshots, range, &config, now_ms)?;
+        if start.mode == OpenMode::Recover
+            && !config.tiered
+            && let Some(offset) = snapshots.lacks_recent_batches
+        {
+            recent_batches::recover(&segments, offset, &mut producers);
+        }
         if of_lost_records {
             // Make the removal of producer snapshots past the log end durable. Otherwise, a power loss could
             // bring them back after different records were appended at their offsets.
@@ -443,6 +451,7 @@ pub(super) struct Listing {
     /// Segment sizes in bytes, by base offset.
     pub(super) logs: BTreeMap<i64, u64>,
     snapshots: BTreeSet<i64>,
+    recent_batches: BTreeSet<i64>,
     cuts: Vec<CutFile>,
     /// Number of existing index files (offset and time), by base offset.
     indexes: BTreeMap<i64, usize>,
@@ -462,6 +471,9 @@ impl Listing {
                 }
                 SegmentFile::Snapshot(offset) => {
                     listing.snapshots.insert(offset);
+                }
+                SegmentFile::RecentBatches(offset) => {
+                    listing.recent_batches.insert(offset);
                 }
                 SegmentFile::Index(offset) => {
                     let files = listing.indexes.entry(offset).or_default();
@@ -514,6 +526,9 @@ impl Listing {
     fn remove_leftovers(&self, dir: &Path) -> Result<(), StorageError> {
         for path in &self.garbage {
             fs::remove(path)?;
+        }
+        for orphan in self.recent_batches.difference(&self.snapshots) {
+            fs::remove(&recent_batches::path(dir, *orphan))?;
         }
         let indexed = self.indexes.keys().chain(&self.aborted);
         for orphan in indexed.filter(|offset| !self.logs.contains_key(offset)) {

@@ -5,7 +5,7 @@ use std::{path::Path, sync::Arc};
 use milena_records::Batch;
 
 use super::{
-    Log,
+    Log, recent_batches,
     snapshots::{self, INTERVAL_BYTES, ReplayGap, Snapshots},
 };
 use crate::{
@@ -42,14 +42,17 @@ pub(super) fn load_producers(
     let first = segments.first().map_or(0, |segment| segment.base_offset);
     snapshots.remove_where(dir, |offset| offset > range.log_end || offset < first)?;
     snapshots.gap = None;
+    snapshots.lacks_recent_batches = None;
     let mut state = ProducerState::default();
     // Batches below the log start offset can include the last marker of a producer (safety rule 27).
     let mut from = first.min(range.log_start);
     while let Some(offset) = snapshots.latest() {
-        let loaded = fs::read_small(&snapshots::path(dir, offset))?
-            .and_then(|bytes| ProducerState::from_snapshot(&bytes, now_ms, config.producer_id_expiration_ms));
-        if let Some(loaded) = loaded {
+        let bytes = fs::read_small(&snapshots::path(dir, offset))?.unwrap_or_default();
+        if let Some(loaded) = ProducerState::from_snapshot(&bytes, now_ms, config.producer_id_expiration_ms) {
             (state, from) = (loaded, offset);
+            if !state.is_empty() && !recent_batches::load(dir, offset, &bytes, &mut state)? {
+                snapshots.lacks_recent_batches = Some(offset);
+            }
             break;
         }
         tracing::warn!(log = %dir.display(), offset, "producer snapshot is corrupt; using an older one");

@@ -11,7 +11,7 @@ use std::{
 
 use parking_lot::{Mutex, ReentrantMutex, RwLock};
 
-use super::{flush_state::FlushState, retention::EarlierRetention};
+use super::{flush_state::FlushState, retention::EarlierRetention, start_file::StartFile};
 use crate::{
     dir::{Disk, ParentDir},
     epochs::{self, EpochEnd, LeaderEpochs},
@@ -38,6 +38,10 @@ pub(crate) struct Shared {
     log_start_offset: AtomicI64,
     /// A log start offset that no recorded deletion explains, or 0.
     pub(crate) unconfirmed_start: AtomicI64,
+    /// The sync status of the file that holds the log start offset.
+    pub(crate) start_file: StartFile,
+    /// Whether `partition.metadata` was written since [`Log::sync_new_topic_id`](super::Log::sync_new_topic_id).
+    pub(crate) has_new_topic_id: AtomicBool,
     /// The latest period with writes before a change of the retention.
     pub(crate) earlier_retention: Mutex<Option<EarlierRetention>>,
     log_end_offset: AtomicI64,
@@ -96,6 +100,8 @@ impl Shared {
             removal: Mutex::default(),
             log_start_offset: AtomicI64::new(offsets.log_start),
             unconfirmed_start: AtomicI64::new(0),
+            start_file: StartFile::default(),
+            has_new_topic_id: AtomicBool::new(false),
             earlier_retention: Mutex::default(),
             log_end_offset: AtomicI64::new(offsets.log_end),
             truncations: Arc::default(),

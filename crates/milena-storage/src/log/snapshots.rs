@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeSet, path::Path};
 
-use super::Log;
+use super::{Log, recent_batches};
 use crate::{error::StorageError, fs, garbage::Garbage, segment::file_name};
 
 /// Bytes appended between snapshots. This bounds the replay needed to rebuild producer state after a crash.
@@ -16,6 +16,8 @@ pub(super) struct Snapshots {
     bytes_since: u64,
     /// Set while the producer state lacks damaged batches. No snapshot is taken of such a state.
     pub(super) gap: Option<ReplayGap>,
+    /// Offset of the snapshot that was loaded last, if it has producers and no file with their recent batches.
+    pub(super) lacks_recent_batches: Option<i64>,
 }
 
 /// The first hole that a replay has skipped.
@@ -69,7 +71,7 @@ impl Snapshots {
         gone: impl Fn(i64) -> bool,
         garbage: &mut Garbage,
     ) -> Result<(), StorageError> {
-        self.drop_where(gone, |offset| garbage.take_file(&path(dir, offset)))
+        self.drop_where(dir, gone, |path| garbage.take_file(path))
     }
 
     /// Deletes the producer snapshots for whose offsets `gone` returns true.
@@ -78,17 +80,19 @@ impl Snapshots {
         dir: &Path,
         gone: impl Fn(i64) -> bool,
     ) -> Result<(), StorageError> {
-        self.drop_where(gone, |offset| fs::remove(&path(dir, offset)))
+        self.drop_where(dir, gone, fs::remove)
     }
 
     fn drop_where(
         &mut self,
+        dir: &Path,
         gone: impl Fn(i64) -> bool,
-        mut drop: impl FnMut(i64) -> Result<(), StorageError>,
+        mut drop: impl FnMut(&Path) -> Result<(), StorageError>,
     ) -> Result<(), StorageError> {
         let offsets: Vec<i64> = self.offsets.iter().copied().filter(|offset| gone(*offset)).collect();
         for offset in offsets {
-            drop(offset)?;
+            drop(&recent_batches::path(dir, offset))?;
+            drop(&path(dir, offset))?;
             self.offsets.remove(&offset);
         }
         Ok(())
@@ -133,6 +137,10 @@ impl Log {
         // only by replaying the batches after the latest snapshot.
         let indexed = self.shared.segments().iter().try_for_each(|segment| segment.write_aborted());
         let written = indexed.and_then(|()| {
+            // This file goes first, so that a process crash never leaves a snapshot without it.
+            if !self.config.tiered {
+                self.save_recent_batches(offset, &content);
+            }
             let path = path(&dir, offset);
             fs::write(&path, &content).map_err(fs::failed("write", &path))
         });

@@ -1,5 +1,5 @@
-//! Extends a log's producer state with the producers and batches that were written before its first segment
-//! on local disk.
+//! Extends a log's producer state with producers and batches from before its snapshot or its first segment on local
+//! disk.
 
 use std::collections::hash_map::Entry;
 
@@ -14,6 +14,12 @@ impl ProducerState {
             entry.last().is_none_or(|last| last.last_offset < offset)
         });
         self
+    }
+
+    /// Adds the older batches from `earlier` to the producers that have a batch in this state.
+    pub(crate) fn add_earlier_batches(&mut self, mut earlier: ProducerState) {
+        earlier.producers.retain(|id, _| self.last_data_offset(*id).is_some());
+        self.add_earlier(earlier);
     }
 
     /// Adds the producers and batches from `earlier` that this state lacks.

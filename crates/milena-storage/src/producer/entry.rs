@@ -11,7 +11,7 @@ pub(super) struct BatchMetadata {
     pub(super) last_offset: i64,
     pub(super) offset_delta: i32,
     pub(super) timestamp: i64,
-    /// The batch's checksum. `None` if the entry was loaded from a snapshot.
+    /// The batch's checksum. `None` if the entry was loaded from a snapshot alone.
     pub(super) checksum: Option<BatchChecksum>,
 }
 
@@ -176,6 +176,15 @@ impl ProducerEntry {
             self.add(own.epoch, *batch);
         }
         self.last_timestamp = own.last_timestamp;
+    }
+
+    /// Replaces the only batch of an entry from a snapshot with `batches`, if they end with that batch.
+    pub(super) fn restore_batches(&mut self, batches: impl Iterator<Item = BatchMetadata> + Clone) {
+        let position = |batch: &BatchMetadata| (batch.last_sequence, batch.last_offset, batch.offset_delta);
+        if batches.clone().last().as_ref().map(position) == self.last().map(position) {
+            self.recent.clear();
+            batches.for_each(|batch| self.recent.push(batch));
+        }
     }
 
     /// Creates an entry from a snapshot entry, which has only the newest batch.

@@ -14,7 +14,7 @@ const VERSION: i16 = 1;
 /// is far above any that Kafka will use.
 const VERSION_WITH_RECENT_BATCHES: i16 = 0x4d01;
 /// Size of the version (2 bytes) and the CRC (4 bytes). The CRC covers everything after them.
-const CRC_END: usize = 6;
+pub(super) const CRC_END: usize = 6;
 /// Entry size in bytes: producer ID, epoch, last sequence, last offset, offset delta, timestamp, coordinator
 /// epoch, and first offset of the open transaction.
 const ENTRY_LEN: usize = 8 + 2 + 4 + 8 + 4 + 8 + 4 + 8;
@@ -55,11 +55,7 @@ impl ProducerState {
         if let Some(place) = body.first_chunk_mut() {
             *place = count.to_be_bytes();
         }
-        let mut bytes = Vec::with_capacity(body.len().saturating_add(CRC_END));
-        bytes.extend(version.to_be_bytes());
-        bytes.extend(crc32c(&body).to_be_bytes());
-        bytes.extend(body);
-        bytes
+        with_version_and_crc(version, &body)
     }
 
     /// Parses a `.snapshot` file, omitting producers that have expired by `now_ms`. Returns `None` if the
@@ -97,6 +93,11 @@ impl ProducerState {
     }
 }
 
+/// Returns a file that consists of `version`, the CRC of `body`, and `body`.
+pub(super) fn with_version_and_crc(version: i16, body: &[u8]) -> Vec<u8> {
+    [&version.to_be_bytes()[..], &crc32c(body).to_be_bytes(), body].concat()
+}
+
 fn read_entry(cursor: &mut Cursor<'_>) -> Option<(i64, ProducerEntry)> {
     let producer_id = i64::from_be_bytes(cursor.take()?);
     let epoch = i16::from_be_bytes(cursor.take()?);
@@ -113,10 +114,10 @@ fn read_entry(cursor: &mut Cursor<'_>) -> Option<(i64, ProducerEntry)> {
     Some((producer_id, ProducerEntry::from_snapshot(epoch, coordinator_epoch, txn, last)))
 }
 
-struct Cursor<'a>(&'a [u8]);
+pub(super) struct Cursor<'a>(pub(super) &'a [u8]);
 
 impl Cursor<'_> {
-    fn take<const N: usize>(&mut self) -> Option<[u8; N]> {
+    pub(super) fn take<const N: usize>(&mut self) -> Option<[u8; N]> {
         let (head, rest) = self.0.split_first_chunk::<N>()?;
         self.0 = rest;
         Some(*head)

@@ -4,6 +4,9 @@
 /// The suffix makes them delete it when they open the log.
 pub(crate) const SUMMARIES_FILE: &str = ".segment-summaries.tmp";
 
+/// Suffix of the file with the producers' recent batches. Kafka ignores it, and earlier releases delete it.
+pub(crate) const RECENT_BATCHES_SUFFIX: &str = "recent-batches.tmp";
+
 /// Returns a segment file name: `base_offset` padded to 20 digits, a dot and `suffix`.
 pub(crate) fn file_name(base_offset: i64, suffix: &str) -> String {
     format!("{base_offset:020}.{suffix}")
@@ -20,6 +23,8 @@ pub(crate) enum SegmentFile {
     Aborted(i64),
     /// `.snapshot`, named after the offset at which it was taken
     Snapshot(i64),
+    /// [`RECENT_BATCHES_SUFFIX`], named after the offset of its snapshot
+    RecentBatches(i64),
     /// `.cut`: data that recovery truncated from the log
     Cut,
     /// `.deleted`, `.cleaned` or `.tmp`: left over from an interrupted operation
@@ -42,7 +47,8 @@ pub(crate) fn parse_file_name(name: &str) -> SegmentFile {
     }
     // The broker never creates a `.log.tmp` file, so it must be a user's and must not be deleted as garbage.
     let is_user_file = name.ends_with(".log.tmp");
-    if [".deleted", ".cleaned", ".tmp"].iter().any(|suffix| name.ends_with(suffix)) && !is_user_file {
+    let is_kept = is_user_file || name.ends_with(RECENT_BATCHES_SUFFIX);
+    if [".deleted", ".cleaned", ".tmp"].iter().any(|suffix| name.ends_with(suffix)) && !is_kept {
         return SegmentFile::Garbage;
     }
     let Some((digits, suffix)) = name.split_once('.') else { return SegmentFile::Other };
@@ -55,6 +61,7 @@ pub(crate) fn parse_file_name(name: &str) -> SegmentFile {
         "index" | "timeindex" => SegmentFile::Index(offset),
         "txnindex" => SegmentFile::Aborted(offset),
         "snapshot" => SegmentFile::Snapshot(offset),
+        RECENT_BATCHES_SUFFIX => SegmentFile::RecentBatches(offset),
         _ if suffix.ends_with(".cut") => SegmentFile::Cut,
         _ => SegmentFile::Other,
     }

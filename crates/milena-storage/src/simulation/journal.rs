@@ -32,6 +32,7 @@ const fn scenario(steps: &'static [Step]) -> Scenario {
 const TRUNCATION: Scenario = scenario(&[Truncate, Append, Flush, Append, Flush]);
 const TRUNCATION_DURING_ROUND: Scenario = scenario(&[Append, BeginRound, Truncate, EndRound, Append]);
 const TRUNCATION_DURING_SYNC: Scenario = scenario(&[Append, BeginSync, Truncate, EndSync, Append, Flush]);
+const TRUNCATION_BEFORE_CHECKPOINT: Scenario = scenario(&[Truncate, Checkpoint, Append]);
 const APPEND_DURING_SYNC: Scenario = scenario(&[Append, BeginSync, Append, EndSync, Append, Flush]);
 const EMPTYING: Scenario = scenario(&[Empty, Append, Flush]);
 const COMPACTION: Scenario = scenario(&[Roll, Append, Flush, Append, Flush, Compact]);
@@ -82,9 +83,17 @@ impl Scenario {
 
 #[test]
 fn changed_bytes_are_never_replayed() {
-    [TRUNCATION, TRUNCATION_DURING_ROUND, TRUNCATION_DURING_SYNC, EMPTYING, COMPACTION, ROLLBACK]
-        .into_iter()
-        .for_each(Scenario::run_with_every_fault);
+    [
+        TRUNCATION,
+        TRUNCATION_DURING_ROUND,
+        TRUNCATION_DURING_SYNC,
+        TRUNCATION_BEFORE_CHECKPOINT,
+        EMPTYING,
+        COMPACTION,
+        ROLLBACK,
+    ]
+    .into_iter()
+    .for_each(Scenario::run_with_every_fault);
 }
 
 #[test]
@@ -132,6 +141,7 @@ fn every_planted_bug_is_found() {
         (Bug::TrustDirChanged, RE_CREATION),
         (Bug::SkipBytesAppendedDuringSync, APPEND_DURING_SYNC),
         (Bug::AdvanceWithRevokedToken, TRUNCATION_DURING_ROUND),
+        (Bug::CheckpointWithRevokedToken, TRUNCATION_BEFORE_CHECKPOINT),
         (Bug::KeepToken, TRUNCATION),
         (Bug::KeepToken, EMPTYING),
         (Bug::KeepToken, COMPACTION),

@@ -91,7 +91,7 @@ fn duplicates_are_detected_after_a_crash() {
     assert!(!report.lost_bytes());
     for (bytes, before) in sent.iter().zip(&first).skip(25) {
         let again = append(&mut log, bytes).unwrap();
-        assert!(again.duplicate || before.last_offset < 29, "a snapshot has only the newest batch");
+        assert!(again.duplicate);
         assert_eq!(again.base_offset, before.base_offset);
     }
     let error = append(&mut log, &idempotent(9, 1, 31, NOW, &[b"gap"])).unwrap_err();

@@ -33,6 +33,7 @@ mod moves;
 mod mutations;
 mod newer_format;
 mod old_formats;
+mod recent_batches;
 mod remote;
 mod repair;
 mod transactions;

@@ -31,15 +31,17 @@ fn supports_syncfs(dir: &File) -> bool {
 /// supports it.
 ///
 /// # Errors
-/// Returns the file system's error. `syncfs` also reports any write that has failed since `dir` was opened.
+/// Returns the file system's error. If [`sync_reports_write_errors`], that includes any write that has failed since
+/// `dir` was opened.
 pub fn sync_file_system(dir: &File, path: &Path) -> io::Result<()> {
     if supports_syncfs(dir) { Ok(syncfs(dir)?) } else { sync_recursively(path) }
 }
 
 /// Returns whether [`sync_file_system`] uses `syncfs` on this file system and reports failed writes. `syncfs`
-/// reports them only since Linux 5.8.
+/// reports them only since Linux 5.8, and never on overlayfs, where the kernel records them in the upper file system.
 pub fn sync_reports_write_errors(dir: &File) -> bool {
-    supports_syncfs(dir) && is_since_5_8(&rustix::system::uname().release().to_string_lossy())
+    let is_overlay = file_system_type(dir) == Some(OVERLAY);
+    supports_syncfs(dir) && !is_overlay && is_since_5_8(&rustix::system::uname().release().to_string_lossy())
 }
 
 fn is_since_5_8(release: &str) -> bool {

@@ -133,6 +133,11 @@ impl HealthReport {
         (!partitions.is_empty()).then(|| count(partitions.len(), "partition"))
     }
 
+    fn has_faulty_journal(&self) -> bool {
+        let reasons = [Reason::JournalDamaged, Reason::JournalForeign];
+        reasons.into_iter().any(|reason| self.partitions_with(reason).is_some())
+    }
+
     fn verdict(&self, headlines: &[&str]) -> String {
         let health = &self.health;
         let (brokers, partitions) =
@@ -158,6 +163,11 @@ impl HealthReport {
                     [Some(some), ..] => format!("Records were lost in {some}; {running}."),
                     [_, Some(some), _] => {
                         format!("An unclean election may have lost records in {some}; {running}.")
+                    }
+                    [.., Some(some)] if self.has_faulty_journal() => {
+                        format!(
+                            "A damaged or foreign sync journal may have lost records in {some}; {running}."
+                        )
                     }
                     [.., Some(some)] => {
                         format!("Healthy: {brokers}, {partitions}. Unsynced records may be lost in {some}.")

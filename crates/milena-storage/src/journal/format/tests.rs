@@ -76,12 +76,13 @@ proptest! {
     }
 
     #[test]
-    fn parsing_stops_at_a_changed_round(rounds in rounds(), round: Index, byte: Index, flip in 1..=255_u8) {
+    fn parsing_skips_a_changed_round(mut rounds in rounds(), round: Index, byte: Index, flip in 1..=255_u8) {
         let (mut file, ranges) = encode(1, &rounds);
         let round = round.index(rounds.len());
         file[ranges[round].start + byte.index(ranges[round].len())] ^= flip;
         let is_damaged = round + 1 < rounds.len();
-        prop_assert_eq!(parse(&file), (entries(&rounds[..round]), is_damaged));
+        rounds.remove(round);
+        prop_assert_eq!(parse(&file), (entries(&rounds), is_damaged));
     }
 
     #[test]
@@ -90,9 +91,20 @@ proptest! {
         let len = len.index(file.len());
         let entries = entries(&rounds[..ranges.partition_point(|range| range.end <= len)]);
         prop_assert_eq!(parse(&file[..len]), (entries, false));
-        let head = Rounds::parse(&file[BLOCK..len.max(BLOCK)], 1, 0);
-        let tail = Rounds::parse(&file[BLOCK + head.len..], 1, head.count);
-        prop_assert_eq!([head.entries, tail.entries].concat(), parse(&file).0, "parsing can resume");
+    }
+
+    #[test]
+    fn parts_of_a_file_yield_all_rounds(rounds in rounds(), blocks in 3..6_usize) {
+        let file = encode(1, &rounds).0;
+        let (mut position, mut next_number, mut found) = (BLOCK, 0, Vec::new());
+        while position < file.len() {
+            let part = Rounds::parse(&file[position..file.len().min(position + blocks * BLOCK)], 1, next_number);
+            prop_assert!(!part.is_damaged);
+            position += part.len;
+            next_number = part.next_number;
+            found.extend(part.entries);
+        }
+        prop_assert_eq!(found, entries(&rounds));
     }
 
     /// The checksum is valid, so the bytes reach the parser of entries.

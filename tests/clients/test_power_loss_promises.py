@@ -125,25 +125,55 @@ def test_empty_log_keeps_its_topic_id(start_broker, admin_of, disk):
     assert "topic_id: " in (server.data_dir / "events-0/partition.metadata").read_text()
 
 
+def read_topic_id(log):
+    return uuid.UUID(bytes=base64.urlsafe_b64decode((log / "partition.metadata").read_text().split()[3] + "=="))
+
+
+def delete_events(server):
+    with messages.Client(server.bootstrap) as client:
+        client.call("DeleteTopics", 4, TopicNames=["events"], TimeoutMs=60_000)
+
+
 def test_restored_topic_does_not_adopt_a_log_without_a_topic_id(start_broker, admin_of):
     server = start_broker()
-    admin, path = admin_of(server), server.data_dir / "events-0/partition.metadata"
-
-    def delete():
-        with messages.Client(server.bootstrap) as client:
-            client.call("DeleteTopics", 4, TopicNames=["events"], TimeoutMs=60_000)
-
+    admin, log = admin_of(server), server.data_dir / "events-0"
     admin.create("events")
     admin.produce("events", numbered(10))
-    topic_id = uuid.UUID(bytes=base64.urlsafe_b64decode(path.read_text().split()[3] + "=="))
-    delete()
+    topic_id = read_topic_id(log)
+    delete_events(server)
     admin.create("events")
     assert admin.read_all("events") == []
-    delete()
+    delete_events(server)
     server.kill()
-    path.write_text("")
+    (log / "partition.metadata").write_text("")
     server.start()
     milena("-b", server.bootstrap, "topics", "restore", topic_id)
+    assert len(admin.read_all("events")) == 10
+
+
+def test_restored_topic_waits_for_the_directory_that_has_its_log(start_broker, admin_of, tmp_path):
+    first, second, away = (tmp_path / name for name in ("first", "second", "away"))
+    server = start_broker(data_dir=first, arguments=["--data-dir", str(second)])
+    admin, topic_ids = admin_of(server), []
+    for count in (10, 0):
+        admin.create("events")
+        admin.produce("events", numbered(count))
+        assert len(admin.read_all("events")) == count
+        topic_ids.append(read_topic_id(next(tmp_path.glob("*/events-0"))))
+        delete_events(server)
+    server.stop()
+    # The first topic's log is in the directory that fails, and its successor's has the partition's name in the other.
+    for log in list(tmp_path.glob("*/events-0*")):
+        log.rename((first if log.name == "events-0" else second) / log.name)
+    second.rename(away)
+    second.touch()
+    server.start()
+    milena("-b", server.bootstrap, "topics", "restore", topic_ids[0], check=None)
+    server.wait_for_output("the partition's log directory is unavailable")
+    server.stop()
+    second.unlink()
+    away.rename(second)
+    server.start()
     assert len(admin.read_all("events")) == 10
 
 

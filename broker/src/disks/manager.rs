@@ -456,7 +456,13 @@ impl Manager {
         for replica in open.open.values().filter(|replica| *replica.config() != *config) {
             replica.set_config(config.clone());
         }
-        let opening = |index| Opening { topic: topic.clone(), index, config: config.clone(), dir: None };
+        let opening = |index| Opening {
+            topic: topic.clone(),
+            index,
+            config: config.clone(),
+            dir: None,
+            has_log: false,
+        };
         missing.into_iter().map(opening).collect()
     }
 
@@ -474,11 +480,11 @@ impl Manager {
             let preferred = self.moves.take_wish(key);
             let is_retry =
                 hosted.topic(key.topic_id).is_some_and(|topic| topic.failed.contains(&key.partition));
-            let has_log = is_expected_to_have_log(self.me.broker, state, !is_starting && !is_retry);
+            opening.has_log = is_expected_to_have_log(self.me.broker, state, !is_starting && !is_retry);
             if let Err(error) = placement.set_aside_other_topics(&tp, key.topic_id) {
                 warn!(partition = %tp, %error, "cannot set aside the log of an earlier topic with this name");
             }
-            match placement.place(&tp, has_log, preferred.as_ref()) {
+            match placement.place(&tp, opening.has_log, preferred.as_ref()) {
                 Ok(dir) => opening.dir = Some(dir),
                 Err(reason) => error!(partition = %tp, "partition is not served: {reason}"),
             }

@@ -10,7 +10,10 @@ use milena_storage::{Log, LogDir, LogDirs, OpenMode, StorageError, TopicPartitio
 use tracing::{error, warn};
 use uuid::Uuid;
 
-use super::soft_deleted::relocate_by_topic_id;
+use super::{
+    placement::{UNAVAILABLE_DIRECTORY, is_degraded},
+    soft_deleted::relocate_by_topic_id,
+};
 
 /// Maximum number of threads that open logs.
 const MAX_OPEN_THREADS: usize = 8;
@@ -25,6 +28,8 @@ pub(crate) struct Opening {
     pub config: Arc<TopicConfig>,
     /// The replica's log directory, or `None` if none could be chosen. That failure has been logged.
     pub dir: Option<Arc<LogDir>>,
+    /// Whether this broker is expected to have the partition's records.
+    pub has_log: bool,
 }
 
 /// Opens logs for this broker.
@@ -78,7 +83,7 @@ impl Opener<'_> {
     }
 
     /// Searches all log directories for the replicas' logs by topic ID, and opens them. Creates a new log for
-    /// each replica that has none.
+    /// each replica that has none, unless an unavailable directory may have its records.
     fn find(&self, hosted: &Hosted, openings: Vec<Opening>) -> Vec<(Opening, Opened)> {
         let wanted: Vec<(TopicPartition, Uuid)> =
             openings.iter().map(|opening| (opening.partition(), opening.topic.id)).collect();
@@ -95,6 +100,10 @@ impl Opener<'_> {
                 dir.create_log(&tp, id, Arc::new(opening.config.log.clone()), clock::now_ms()).map(Some)
             };
             let opened = match &opening.dir {
+                Some(_) if is_new && opening.has_log && is_degraded(self.dirs) => {
+                    error!(partition = %tp, "partition is not served: {UNAVAILABLE_DIRECTORY}");
+                    Opened::Failed
+                }
                 Some(dir) if is_new => self.open_with(&opening, dir, create(dir), true),
                 _ => self.open_one(&opening),
             };

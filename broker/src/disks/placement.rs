@@ -12,6 +12,10 @@ use uuid::Uuid;
 /// Granularity in bytes for comparing directory sizes. Ties are broken by partition count.
 const SIZE_GRANULARITY: u64 = 64 << 20;
 
+/// Why a partition is not served if its log may be in an unavailable directory.
+pub(crate) const UNAVAILABLE_DIRECTORY: &str =
+    "the partition's log directory is unavailable: restore the directory, or delete the topic";
+
 /// The online log directories and their usage.
 pub(crate) struct Placement<'a> {
     dirs: &'a LogDirs,
@@ -76,15 +80,11 @@ impl<'a> Placement<'a> {
         has_log: bool,
         preferred: Option<&Arc<LogDir>>,
     ) -> Result<Arc<LogDir>, String> {
-        let is_degraded = || self.dirs.has_missing_dirs() || self.dirs.out_of_service().next().is_some();
-        if let ([only], false) = (self.choices.as_slice(), is_degraded()) {
+        if let ([only], false) = (self.choices.as_slice(), is_degraded(self.dirs)) {
             return Ok(only.dir.clone());
         }
         match self.dirs.holding(tp).as_slice() {
-            [] if has_log && is_degraded() => Err(
-                "the partition's log directory is unavailable: restore the directory, or delete the topic"
-                    .to_owned(),
-            ),
+            [] if has_log && is_degraded(self.dirs) => Err(UNAVAILABLE_DIRECTORY.to_owned()),
             [] => self.choose(preferred).ok_or_else(|| "no log directory is online".to_owned()),
             [one] => Ok((*one).clone()),
             several => {
@@ -117,6 +117,11 @@ impl<'a> Placement<'a> {
         choice.partitions += 1;
         Some(choice.dir.clone())
     }
+}
+
+/// Returns whether a directory is missing or offline, so that a log may exist although it is not found.
+pub(crate) fn is_degraded(dirs: &LogDirs) -> bool {
+    dirs.has_missing_dirs() || dirs.out_of_service().next().is_some()
 }
 
 /// Completes an interrupted move that left a partition in two directories, and returns the destination.

@@ -25,6 +25,7 @@ mod disks;
 mod fetch;
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
+mod handover;
 mod health;
 mod http;
 mod local_client;

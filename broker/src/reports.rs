@@ -4,6 +4,7 @@
 //! - topics that have logs on disk but are not served, before topics are created (safety rule 12)
 //! - disk usage and traffic, for load balancing
 //! - mirror progress (safety rule 15)
+//! - whether planned elections may take place (safety rule 11)
 
 pub(crate) mod usage;
 
@@ -29,10 +30,11 @@ use uuid::Uuid;
 use crate::{
     broker::Broker,
     disks::{generation, unserved},
+    handover,
 };
 
 /// Returns the encoded response to a query from the operator.
-pub(crate) fn respond(broker: &Broker, question: &Request) -> Vec<u8> {
+pub(crate) async fn respond(broker: &Broker, question: &Request) -> Vec<u8> {
     let (node, id) = (&broker.node, broker.node.id);
     match question {
         Request::LogEnds(question) => log_ends(node, question.partitions.clone()).encode(),
@@ -47,6 +49,7 @@ pub(crate) fn respond(broker: &Broker, question: &Request) -> Vec<u8> {
         }
         Request::Usage(_) => block_in_place(|| usage::measure(node)).encode(),
         Request::Mirrors(_) => mirrors::Response { broker: id, mirrors: mirror_reports(broker) }.encode(),
+        Request::Handovers(request) => handover::handle_request(node, request).await.encode(),
     }
 }
 

@@ -7,18 +7,17 @@ use std::{
     time::{Duration, Instant},
 };
 
-use futures::{FutureExt as _, future::OptionFuture};
+use futures::{FutureExt as _, future::join};
 use milena_net::{BindError, Listener};
 use milena_node::memory;
 use milena_peers::transport;
 use milena_replicas::Hosted;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::{
-    join,
     signal::unix::{Signal, SignalKind, signal},
     sync::watch,
-    task::JoinHandle,
-    time::{sleep, timeout},
+    task::{JoinHandle, JoinSet},
+    time::timeout,
 };
 use tracing::{info, warn};
 
@@ -32,8 +31,8 @@ use crate::{
 };
 
 mod control;
+mod controlled_shutdown;
 mod effective_config;
-mod forwarding;
 #[cfg(feature = "kubernetes")]
 mod kubernetes;
 mod legacy_throttles;
@@ -43,11 +42,8 @@ use effective_config::StartupConfig;
 
 /// Maximum time for which a starting broker waits for its logs to be synced.
 const INITIAL_SYNC_TIMEOUT: Duration = Duration::from_secs(5);
-/// Maximum time to wait for leadership to move at shutdown.
-const HANDOVER_TIMEOUT: Duration = Duration::from_secs(10);
-/// Time for which a stopping broker keeps redirecting clients to the new leaders. It is long enough for every
-/// active client to send a request.
-const REDIRECT_PERIOD: Duration = Duration::from_secs(1);
+/// Maximum time for which the logs stay open at shutdown, so that stored appends get their responses.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum time to wait for in-flight requests at shutdown.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -118,8 +114,14 @@ async fn wait_for_initial_syncs(hosted: &Hosted) {
 /// A running broker.
 pub struct Running {
     broker: Arc<Broker>,
+    /// Ends the client connections, which comes first in a shutdown.
+    stop_clients: watch::Sender<bool>,
+    /// Ends everything else.
     stop: watch::Sender<bool>,
-    server: JoinHandle<()>,
+    /// The task that serves clients.
+    clients: JoinSet<()>,
+    /// The task that serves other brokers and the operator, if there are any.
+    members: JoinSet<()>,
     manager: JoinHandle<()>,
     transport: JoinHandle<()>,
     scrubber: JoinHandle<()>,
@@ -156,25 +158,23 @@ impl Running {
         tokio::spawn(milena_coordinators_io::rewind_offsets(broker.coordinators.clone(), stop.subscribe()));
         broker.queues.end_at(stop.subscribe());
         tokio::spawn(broker.mirrors.clone().follow_plans(stop.subscribe()));
-        let members =
-            internal.map(|listener| serve_internal_port(listener, broker.clone(), stop.subscribe()));
-        let clients = serve_clients(listeners, broker.clone(), stop.subscribe());
         milena_archive_io::start(broker.archiver.clone(), stop.subscribe());
-        let restored = milena_archive_io::until_restored(broker.archiver.clone(), stop.subscribe());
-        let server = tokio::spawn(async {
-            let clients = async {
-                restored.await;
-                clients.await;
-            };
-            join!(clients, OptionFuture::from(members));
-        });
+        let mut members = JoinSet::new();
+        if let Some(listener) = internal {
+            members.spawn(serve_internal_port(listener, broker.clone(), stop.subscribe()));
+        }
+        let stop_clients = watch::Sender::new(false);
+        let restored = milena_archive_io::until_restored(broker.archiver.clone(), stop_clients.subscribe());
+        let serve = serve_clients(listeners, broker.clone(), stop_clients.subscribe());
+        let mut clients = JoinSet::new();
+        clients.spawn(restored.then(|()| serve));
         let transport = tokio::spawn(transport::run(broker.peers.clone()));
         let scrubber = tokio::spawn(crate::scrub::run(
             broker.peers.clone(),
             broker.scrub_metrics.clone(),
             stop.subscribe(),
         ));
-        Running { broker, stop, server, manager, transport, scrubber }
+        Running { broker, stop_clients, stop, clients, members, manager, transport, scrubber }
     }
 
     /// Returns the broker.
@@ -182,49 +182,37 @@ impl Running {
         &self.broker
     }
 
-    /// Performs a controlled shutdown: calls `request_handover` to request new leaders, and serves for up to 10 seconds
-    /// until leadership has moved. Partitions without another in-sync replica cannot move.
-    ///
-    /// The broker then keeps redirecting clients to the new leaders for a short time. Otherwise a client
-    /// would only see a closed connection, and would ask another broker for metadata. That Metadata response
-    /// omits the stopped broker, which makes librdkafka forget the new leaders.
-    pub(crate) async fn hand_over(&self, request_handover: impl FnOnce()) {
-        let can_move = || {
-            let view = self.broker.node.view();
-            view.hosted.replicas().any(|replica| replica.is_leader() && replica.state().isr.len() > 1)
-        };
-        // Call `can_move` before `request_handover`. After `request_handover`, all leaderships may already have moved, and this
-        // function would return early without redirecting clients to the new leaders.
-        let (node, leads) = (&self.broker.node, can_move());
-        forwarding::flush(node).await;
-        if !leads {
-            return request_handover();
+    /// Stops reading the requests of clients, and waits briefly for the responses to their stored appends. The logs
+    /// and replication must keep running meanwhile, or the producers would send those appends again.
+    pub(crate) async fn close_clients(&mut self) {
+        if self.stop_clients.send_replace(true) {
+            return;
         }
-        forwarding::pause_appends(node).await;
-        request_handover();
-        let mut changes = self.broker.node.view_changes();
-        let moved = async { while can_move() && changes.changed().await.is_ok() {} };
-        if timeout(HANDOVER_TIMEOUT, moved).await.is_err() {
+        let answered = async {
+            join_all_tasks(&mut self.clients).await;
+            self.broker.node.transport.drain().await;
+        };
+        if timeout(RESPONSE_TIMEOUT, answered).await.is_err() {
             warn!(
                 broker = self.broker.node.id,
-                "timed out handing over leadership; some partitions will be briefly unavailable"
+                "some responses were not sent within {RESPONSE_TIMEOUT:?}; closing the logs"
             );
         }
-        forwarding::resume_appends(node);
-        sleep(REDIRECT_PERIOD.max(forwarding::relay_period(node))).await;
     }
 
     /// Finishes in-flight requests, flushes all logs and marks the shutdown as clean.
-    pub(crate) async fn stop(self) {
+    pub(crate) async fn stop(mut self) {
         let begun = Instant::now();
+        self.close_clients().await;
         self.stop.send_replace(true);
-        let abort = self.server.abort_handle();
-        if timeout(DRAIN_TIMEOUT, self.server).await.is_err() {
+        let closed = join(join_all_tasks(&mut self.clients), join_all_tasks(&mut self.members));
+        if timeout(DRAIN_TIMEOUT, closed).await.is_err() {
             warn!(
                 broker = self.broker.node.id,
                 "closing connections whose requests are still in flight after {DRAIN_TIMEOUT:?}"
             );
-            abort.abort();
+            self.clients.abort_all();
+            self.members.abort_all();
         }
         // The scrubber keeps the log directories open.
         let _ = timeout(DRAIN_TIMEOUT, self.scrubber).await;
@@ -243,6 +231,10 @@ impl Running {
         }
         info!(broker = self.broker.node.id, took = ?begun.elapsed(), "stopped");
     }
+}
+
+async fn join_all_tasks(tasks: &mut JoinSet<()>) {
+    while tasks.join_next().await.is_some() {}
 }
 
 /// Default address of the web console in standalone mode.
@@ -315,50 +307,5 @@ impl StopSignals {
             _ = self.terminate.recv() => "SIGTERM",
             _ = self.interrupt.recv() => "Ctrl-C",
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::{cell::Cell, pin::pin};
-
-    use futures::poll;
-    use milena_replicas::testing::leads;
-    use milena_replication::Source;
-
-    use super::*;
-    use crate::testing;
-
-    #[tokio::test(start_paused = true)]
-    async fn handover_keeps_redirecting_clients_briefly() {
-        let folder = tempfile::tempdir().unwrap();
-        let (broker, partition) = (testing::broker(folder.path()), Arc::new(leads(4)));
-        let led_by = |leader: i32| {
-            let isr = "0.00000001-0,1.00000002-0";
-            let epoch = 6 + leader;
-            let state = format!(
-                "replicas=0,1 leader={leader} leaderEpoch={epoch} partitionEpoch={epoch}0 isr={isr} elr="
-            );
-            partition.act_on(&state.parse().unwrap(), Source::Store);
-        };
-        led_by(0);
-        testing::host(&broker.peers, &partition);
-        let task = || tokio::spawn(async {});
-        let running = Running {
-            scrubber: tokio::spawn(async {}),
-            transport: task(),
-            broker: broker.clone(),
-            stop: watch::Sender::new(false),
-            server: task(),
-            manager: task(),
-        };
-        let requested = Cell::new(false);
-        let mut handing_over = pin!(running.hand_over(|| requested.set(true)));
-        assert!(poll!(&mut handing_over).is_pending() && requested.get());
-        led_by(1);
-        broker.node.announce_change();
-        let moved = tokio::time::Instant::now();
-        handing_over.await;
-        assert!((REDIRECT_PERIOD..HANDOVER_TIMEOUT).contains(&moved.elapsed()), "{:?}", moved.elapsed());
     }
 }

@@ -5,6 +5,7 @@
 //! - their last known partition states, after an etcd restore (safety rule 13)
 //! - disk usage and traffic, for load balancing
 //! - the progress of mirrors (safety rule 15)
+//! - a pause of their appends, before planned elections (safety rule 11)
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -13,7 +14,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use milena_cluster_protocol::{
-    DecodeError, Endpoint, MAX_FRAME, disk_topics,
+    DecodeError, Endpoint, MAX_FRAME, disk_topics, handovers,
     known_states::{self, PartitionRequest},
     log_ends, mirrors, read_frame, schemas, usage,
 };
@@ -105,6 +106,29 @@ impl BrokerClient {
                 handle.wake_partitions.notify_one();
             });
         }
+    }
+
+    /// Announces the planned elections to their leaders, in a background task. The elections take place together,
+    /// so that they share their writes.
+    pub(crate) fn request_handovers(&self, handle: &Arc<Handle>) {
+        let requests = handle.state().controller.take_handover_requests();
+        if requests.is_empty() {
+            return;
+        }
+        let processes = handle.state().brokers.processes();
+        let leaders: Vec<(Broker, Vec<u8>)> = requests
+            .iter()
+            .filter_map(|(id, request)| Some((self.broker(*id, processes.get(id)?)?, request.encode())))
+            .collect();
+        let handle = Arc::clone(handle);
+        tokio::spawn(async move {
+            futures::future::join_all(leaders.iter().map(|(leader, request)| leader.hand_over(request)))
+                .await;
+            for request in requests.values() {
+                handle.state().controller.finish_handovers(request);
+            }
+            handle.wake_partitions.notify_one();
+        });
     }
 
     fn in_flight(&self) -> MutexGuard<'_, BTreeSet<i32>> {
@@ -214,6 +238,14 @@ impl Broker {
             if !response.more || request.after.is_none() {
                 return Some(disk_topics::Response { topics: Some(all), ..response });
             }
+        }
+    }
+
+    /// Waits until the broker is ready for the elections in `request`, or has had enough time.
+    async fn hand_over(&self, request: &[u8]) {
+        let response = self.send(request, handovers::Response::decode, |response| response.broker);
+        if !matches!(timeout(handovers::MAX_WAIT, response).await, Ok(Some(_))) {
+            tracing::warn!(broker = self.id, "the leader did not confirm its handover; electing anyway");
         }
     }
 

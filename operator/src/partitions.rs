@@ -100,6 +100,7 @@ pub(crate) async fn run(handle: Arc<Handle>, context: Context, clock: Clock) {
         let is_idle = task.reconcile().instrument(span).await;
         task.handle.wake_pod_labels.notify_one();
         task.broker_client.send(&task.handle);
+        task.broker_client.request_handovers(&task.handle);
         if is_idle {
             task.wait().await;
         }

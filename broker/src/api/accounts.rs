@@ -14,15 +14,26 @@ impl Call {
     /// Adds a batch that this client produced to `replica` to the traffic counters of the broker, the client's
     /// application and, with `leadNearProducers`, the client's zone.
     pub(super) fn count_produced(&self, replica: &Partition, bytes: u64) {
-        self.node.metrics.bytes_in.inc_by(bytes);
-        self.node.metrics.batches_in.inc();
         let geography = self.node.geography();
         let zone = geography.clients.zone_of(self.peer().remote.ip()).map(AsRef::as_ref);
         let origin = zone.filter(|_| geography.clients.lead_near_producers);
         if let Some(number) = origin.and_then(|zone| geography.number_of(zone)) {
             replica.traffic.count_produced_in(number, bytes);
         }
-        self.count_for_application(&replica.topic, Direction::In, geography.crossing(zone), bytes);
+        self.count_received(&replica.topic, geography.crossing(zone), bytes);
+    }
+
+    /// Adds a batch that this broker relays for the client to the counters of the broker and the client's application.
+    pub(super) fn count_relayed(&self, topic: &str, bytes: u64) {
+        let geography = self.node.geography();
+        let zone = geography.clients.zone_of(self.peer().remote.ip()).map(AsRef::as_ref);
+        self.count_received(topic, geography.crossing(zone), bytes);
+    }
+
+    fn count_received(&self, topic: &str, crossing: Crossing, bytes: u64) {
+        self.node.metrics.bytes_in.inc_by(bytes);
+        self.node.metrics.batches_in.inc();
+        self.count_for_application(topic, Direction::In, crossing, bytes);
     }
 
     /// Counts bytes that a consumer fetched. `rack` is its `client.rack`, which may be empty.

@@ -3,7 +3,8 @@
 //! 1. **Authorize** (`authorization`). Later steps see only the batches that the client may write.
 //! 2. **Route** each batch to the local log or to its leader, and forward the latter (`ingress`).
 //! 3. **Append**, once the transaction coordinator knows the partitions (`transactions`). Batches that depend on
-//!    a mirror or on the schema registry follow later (`deferred`).
+//!    a mirror or on the schema registry follow later (`deferred`). During a planned leader change, batches wait for
+//!    the election and return to step 2. With `acks=0`, they then follow the leader (`relay`).
 //! 4. **Wait** for the acknowledgments. From here on, the connection may read its next request.
 //! 5. **Respond** (`response`).
 //!
@@ -17,6 +18,7 @@ mod failures;
 mod forwarded;
 mod ingress;
 mod outcome;
+mod relay;
 mod response;
 mod schema_outage;
 mod sequence_gaps;
@@ -35,8 +37,9 @@ use milena_net::LazyTimer;
 use milena_node::{auth::quotas::percent_seconds, transport_state::PendingResults};
 use milena_protocol::{ProduceRequest, ProducedTopic};
 use milena_reasons::Reason;
+use milena_records::BatchHeader;
 use milena_replicas::{Acks, Append, Partition, PartitionError, ProduceVersion, Produced, Waiter};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 
 use super::{Call, CallError, throttle};
 use crate::{
@@ -68,7 +71,11 @@ enum Step {
     CheckOrder,
     /// Ask the transaction coordinator to verify or add these partitions, and append.
     JoinTransaction(Box<Membership>),
-    /// Append, proxy or reject the batches with [`Destination::Deferred`].
+    /// Wait until the paused partitions have new leaders or resume, and route their batches again.
+    AwaitHandover,
+    /// Send the batches that are [`Outcome::Misdirected`] to their leaders.
+    Relay,
+    /// Append, proxy or reject the other batches with [`Destination::Deferred`].
     ResolveDeferred,
     /// Wait for the acknowledgments.
     Wait,
@@ -173,8 +180,10 @@ impl ProduceCall {
                 }
                 Step::ResolveDeferred => {
                     Box::pin(self.resolve_deferred(broker, proxy.get_or_insert_default())).await;
-                    Step::Wait
+                    self.leader_change_step().unwrap_or(Step::Wait)
                 }
+                Step::AwaitHandover => Box::pin(self.await_handover()).await,
+                Step::Relay => Box::pin(self.relay()).await,
                 Step::Wait | Step::Disconnect => return self.record_failures(),
             };
         }
@@ -197,7 +206,46 @@ impl ProduceCall {
     /// Appends the batches with [`Destination::Log`], except those that have one of the coordinator's `errors`.
     fn append(&mut self, errors: &Codes) -> Step {
         aside(self.outcomes.0.len() > MANY_BATCHES, || self.append_batches(errors));
+        if let Some(step) = self.leader_change_step() {
+            return step;
+        }
         if self.outcomes.routed().next().is_some() { Step::ResolveDeferred } else { Step::Wait }
+    }
+
+    /// Returns the next step if a leader change has kept a batch out of the local log.
+    fn leader_change_step(&mut self) -> Option<Step> {
+        if self.outcomes.paused().next().is_some() {
+            return Some(Step::AwaitHandover);
+        }
+        self.outcomes
+            .0
+            .iter()
+            .any(|outcome| matches!(outcome, Outcome::Misdirected(_)))
+            .then_some(Step::Relay)
+    }
+
+    /// Takes [`Step::AwaitHandover`]. An immediate rejection would use up the retries of clients such as Sarama
+    /// before there is a new leader.
+    async fn await_handover(&mut self) -> Step {
+        let deadline = self.leader_deadline();
+        let guard = transactions::guard(&self.call, &self.request);
+        for (batch, destination) in self.outcomes.paused() {
+            if timeout_at(deadline, batch.replica.until_unpaused()).await.is_err() {
+                return Step::Wait;
+            }
+            *destination = Destination::Log(guard);
+        }
+        if self.route(&self.call.node.view()) { Step::Forward } else { self.begin_append() }
+    }
+
+    /// Returns the time at which the request arrived.
+    pub(crate) fn arrived_at(&self) -> Instant {
+        self.arrived_at
+    }
+
+    /// Returns whether the client expects a response.
+    pub(crate) fn needs_response(&self) -> bool {
+        self.request.acks != 0
     }
 
     fn append_batches(&mut self, errors: &Codes) {
@@ -214,10 +262,7 @@ impl ProduceCall {
             };
             match result {
                 Ok(produced) => *outcome = Outcome::Appended(replica.clone(), produced),
-                Err(PartitionError { deferral: Some(deferral), .. }) => {
-                    *destination = Destination::Deferred(deferral)
-                }
-                Err(error) => *outcome = Outcome::Rejected(error),
+                Err(error) => outcome.handle_append_error(acks, error),
             }
         }
     }
@@ -344,7 +389,11 @@ fn append_batch(
     };
     let check_schemas = (!is_dead_letter).then_some(&check as _);
     let acks = replica.required_acks(acks);
-    let append = Append { records: records.clone(), acks, version, guard, source, check_schemas };
+    // KafkaJS can give a failed batch's sequence numbers to other records, which the log would drop as duplicates.
+    let is_retry_safe = BatchHeader::parse(records)
+        .is_ok_and(|header| header.has_producer_id() && !call.may_be_from_kafkajs(&header));
+    let append =
+        Append { records: records.clone(), acks, version, guard, source, check_schemas, is_retry_safe };
     let produced = replica.append(append).map_err(|error| transactions::to_recoverable_error(call, error))?;
     // A forwarded batch was counted by its ingress.
     if call.forwarded.is_none() {

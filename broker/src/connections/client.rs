@@ -3,6 +3,8 @@
 //! Each request is answered before the next is read, so responses keep request order, and later requests wait
 //! in the socket. The exception is Produce requests, which wait for their acknowledgments concurrently.
 
+mod closing;
+
 use std::{
     io,
     pin::pin,
@@ -10,7 +12,6 @@ use std::{
     time::Duration,
 };
 
-use bytes::Bytes;
 use futures::{FutureExt as _, StreamExt as _, stream::FuturesUnordered};
 use milena_isolation::{Work, WritePacer, give_way};
 use milena_mirror_io::ProduceProxy;
@@ -19,9 +20,8 @@ use milena_node::{
     auth::{PasswordSession, Requester, quotas::Timed},
     memory,
     metrics::{RequestStage, RequestTimer},
-    write::{idle, write_bytes, write_frame_within},
+    write::{idle, write_frame_within},
 };
-use milena_protocol::{ProduceRequest, RequestHead};
 use milena_replicas::clock::now_ms;
 use tokio::{
     io::{AsyncWriteExt as _, copy, sink},
@@ -35,13 +35,10 @@ use super::{
     pipeline::Pipeline,
 };
 use crate::{api, broker::Broker};
+use closing::{CLOSE_TIMEOUT, needs_no_response, unread_at_stop, write_responses};
 
 /// Interval between checks for a disconnected client during a slow request.
 const DISCONNECT_CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// Time that a producer gets to close its side of a connection that the broker has ended.
-const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
-/// Maximum time for serving a producer's backlog of `acks=0` requests at shutdown.
-const BACKLOG_TIMEOUT: Duration = Duration::from_secs(8);
 /// Memory that a pending Produce request counts for at least, in bytes.
 const MIN_PRODUCE_BYTES: usize = 4096;
 /// Size in bytes up to which Produce responses are combined into one write.
@@ -66,6 +63,14 @@ struct Client {
     pacer: WritePacer,
     /// Proxy to a KafkaMirror's source cluster, created by the first write to a mirrored topic.
     relay: Option<Box<ProduceProxy>>,
+    /// Turns true when the broker stops, or the listener is removed.
+    stop: watch::Receiver<bool>,
+    /// Arrival time of the last Produce request.
+    produced_at: Option<Instant>,
+    /// Whether the client has sent a Produce request with `acks=0`.
+    uses_acks_0: bool,
+    /// Whether the broker has closed its side of the connection. It then serves only requests without a response.
+    is_half_closed: bool,
 }
 
 /// An event of the connection loop.
@@ -122,13 +127,15 @@ pub(crate) async fn serve(
         muted_until: None,
         pacer: WritePacer::default(),
         relay: None,
+        stop: stop.clone(),
+        produced_at: None,
+        uses_acks_0: false,
+        is_half_closed: false,
     };
     let mut idle_timer = LazyTimer::default();
     // Polling the stop signal takes a lock that the listener's connections share. `FuturesUnordered` polls it
     // again only after it has been woken.
-    let mut stop_receiver = stop.clone();
-    let mut stopped =
-        FuturesUnordered::from_iter([stopped_or_revoked(&mut stop_receiver, login.password_session())]);
+    let mut stopped = FuturesUnordered::from_iter([stopped_or_revoked(&mut stop, login.password_session())]);
     // Once `ends` is set, no more requests are read, but pending requests are still answered.
     let mut ends = false;
     while !ends || !client.pipeline.is_empty() {
@@ -142,15 +149,18 @@ pub(crate) async fn serve(
         let event = tokio::select! {
             biased;
             () = client.pipeline.ready() => Event::ResponseReady,
+            _ = stopped.next(), if !ends => Event::Stop,
             frame = next, if reads && client.pipeline.has_room() => Event::Frame(frame),
             () = idle_timer.sleep(config.max_idle), if !ends && client.pipeline.is_empty() => Event::Idle,
             () = unmuted, if muted_until.is_some() => Event::Unmuted,
-            _ = stopped.next(), if !ends => Event::Stop,
             () = client.disconnect_check.sleep(DISCONNECT_CHECK_INTERVAL), if !client.pipeline.is_empty() || muted_until.is_some() => Event::SlowRequest,
         };
         match event {
             Event::ResponseReady => client.respond_to_oldest().await?,
             Event::Frame(frame) => match frame? {
+                Some(frame) if client.is_half_closed && !needs_no_response(&frame.bytes) => {
+                    client.share.count(frame.bytes.len()).await;
+                }
                 Some(frame) if login.begins_again(&frame.bytes) => {
                     client.respond_to_pending().await?;
                     let Client { connection, broker, .. } = &mut client;
@@ -164,7 +174,16 @@ pub(crate) async fn serve(
                 }
                 Some(frame) => {
                     let bytes = frame.bytes.len();
-                    client.serve_request(frame).await?;
+                    let is_long = is_long_poll(&frame.bytes);
+                    if is_long {
+                        client.respond_to_pending().await?;
+                    }
+                    tokio::select! {
+                        biased;
+                        served = client.serve_request(frame) => served?,
+                        // The client repeats a long poll, so neither the wait nor the response may delay a shutdown.
+                        _ = stopped.next(), if is_long => return Ok(()),
+                    }
                     client.share.count(bytes).await;
                     let wait = client.requester.spending.take_wait().max(client.pacer.pause());
                     client.muted_until = wait.map(|wait| Instant::now() + wait);
@@ -225,6 +244,8 @@ impl Client {
             }
             self.broker.node.metrics.requests.end_stage(&mut timer, RequestStage::Log);
             request.pace(&mut self.pacer);
+            self.produced_at = Some(request.arrived_at());
+            self.uses_acks_0 |= !request.needs_response();
             self.pipeline.push(request, bytes, timer, memory);
             // Send ready responses before reading the next request or yielding to other tasks.
             while self.pipeline.ready().now_or_never().is_some() {
@@ -232,6 +253,10 @@ impl Client {
             }
             if !self.pipeline.is_empty() && self.broker.node.limits.has_waiting_requests() {
                 self.pipeline.park();
+            }
+            // Only the end of the stream makes a producer with `acks=0` look for the new leader.
+            if !self.is_half_closed && self.requester.relay_session.get().is_some() {
+                Box::pin(self.half_close()).await?;
             }
             return Ok(());
         }
@@ -266,28 +291,6 @@ impl Client {
         Err(io::Error::other("a batch failed in a leader change, so later batches must be sent again"))
     }
 
-    /// Closes the connection at shutdown. Nothing has redirected an ingress's producers, so they write until they
-    /// see the end of the stream. They retry those requests, except with `acks=0`, so these are still served.
-    async fn close(&mut self, reader: &mut FrameReader, limits: FrameLimits) -> io::Result<()> {
-        self.respond_to_pending().await?;
-        if self.requester.producer_session.get().is_none() {
-            return Ok(());
-        }
-        self.connection.shutdown().await?;
-        let drain = async {
-            while let Some(frame) =
-                timeout(CLOSE_TIMEOUT, reader.next(&mut self.connection, &self.broker.node.limits, limits))
-                    .await??
-            {
-                if needs_no_response(frame.bytes.clone()) {
-                    self.serve_request(frame).await?;
-                }
-            }
-            Ok(())
-        };
-        timeout(BACKLOG_TIMEOUT, drain).await?
-    }
-
     /// Runs `work`, and sends the responses to earlier requests in the meantime.
     async fn respond_during(&mut self, work: impl Future<Output = ()>) -> io::Result<()> {
         let mut work = pin!(work);
@@ -310,7 +313,7 @@ impl Client {
         };
         let metrics = &self.broker.node.metrics.requests;
         metrics.end_stage(&mut timer, RequestStage::Replication);
-        write_bytes(&self.connection, &self.broker.node, response).await?;
+        write_responses(&self.connection, &self.broker.node, &self.stop, response).await?;
         metrics.end_request(timer);
         Ok(())
     }
@@ -332,7 +335,7 @@ impl Client {
                 break Ok(());
             }
         };
-        write_bytes(&self.connection, &self.broker.node, &responses).await?;
+        write_responses(&self.connection, &self.broker.node, &self.stop, &responses).await?;
         timers.into_iter().for_each(|timer| metrics.end_request(timer));
         result
     }
@@ -391,19 +394,15 @@ impl Client {
         drop(frame.memory);
         metrics.add_stage(&mut timer, RequestStage::Log, worked);
         metrics.end_stage(&mut timer, RequestStage::Wait);
-        write_frame_within(&self.connection, response.map_err(invalid)?, node, budget, &mut self.share)
-            .await?;
+        let response = response.map_err(invalid)?;
+        tokio::select! {
+            biased;
+            written = write_frame_within(&self.connection, response, node, budget, &mut self.share) => written?,
+            error = unread_at_stop(&self.stop), if !is_long => return Err(error),
+        }
         metrics.end_request(timer);
         Ok(())
     }
-}
-
-/// Returns whether a frame is a Produce request with `acks=0`.
-fn needs_no_response(mut frame: Bytes) -> bool {
-    api::is_produce(&frame)
-        && RequestHead::parse(&mut frame).is_ok_and(|head| {
-            ProduceRequest::read(head.api_version, frame).is_ok_and(|request| request.acks == 0)
-        })
 }
 
 #[cfg(test)]

@@ -231,7 +231,7 @@ async fn handle_registry_request(
 
 async fn handle_operator_request(connection: &Connection, frame: &[u8], broker: &Broker) -> io::Result<()> {
     let question = Request::decode(frame).ok_or_else(|| invalid("unknown request from the operator"))?;
-    let response = reports::respond(broker, &question.map_err(invalid)?);
+    let response = reports::respond(broker, &question.map_err(invalid)?).await;
     connection.write_all(&mut [io::IoSlice::new(&response)]).await
 }
 

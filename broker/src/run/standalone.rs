@@ -6,6 +6,7 @@ mod certificates;
 mod config;
 mod data_dirs;
 mod fleet;
+mod handovers;
 mod identity;
 mod kafka_listeners;
 mod listeners;
@@ -125,11 +126,12 @@ async fn serve_until(
     }
     let addresses_file = main_path.join(ADDRESSES_FILE);
     on_serving(announce(&cli, &standalone, &ids, &addresses, &addresses_file));
-    let mut mirrors = mirrors::start(&standalone, fleet.probed(), files);
+    let mut tasks = mirrors::start(&standalone, fleet.probed(), files);
+    tasks.spawn(handovers::run(standalone.clone(), fleet.probed()));
 
     let outcome = supervise(&mut fleet, &standalone, &mut orders, stop).await;
     let _ = fs::remove_file(&addresses_file);
-    mirrors.shutdown().await;
+    tasks.shutdown().await;
     fleet.stop_all().await;
     Ok(outcome?)
 }

@@ -152,6 +152,7 @@ const ERROR_MEANINGS: &[(ResponseError, &str)] = &[
     (ResponseError::CoordinatorLoadInProgress, "the group's coordinator is still loading"),
     (ResponseError::InvalidTopicException, "the topic name is invalid"),
     (ResponseError::NotEnoughReplicas, "fewer replicas are in sync than min.insync.replicas requires"),
+    (ResponseError::NotEnoughReplicasAfterAppend, "too many replicas fell out of sync during the write"),
     (ResponseError::TopicAuthorizationFailed, "not authorized to access this topic"),
     (ResponseError::GroupAuthorizationFailed, "not authorized to access this group"),
     (ResponseError::ClusterAuthorizationFailed, "not authorized for this cluster operation"),

@@ -11,6 +11,7 @@ const SUPPORTED: &[(&str, i16)] = &[
     ("transaction.version", 2),
     (RELEASE, RELEASE_LEVEL),
     (ISR_RELAY, 1),
+    (HANDOVER, 1),
     (CHECKED_TIMESTAMPS, 1),
 ];
 
@@ -43,6 +44,9 @@ pub const OBJECT_STORAGE: &str = "milena.object.storage.version";
 /// The feature that the upgrade gate of 0.3.0 requires, so a rollback needs it. It is not listed in ApiVersions
 /// responses.
 pub const ISR_RELAY: &str = "milena.isr.relay.version";
+
+/// The feature that a broker declares if it serves [`crate::handovers`]. It is not listed in ApiVersions responses.
+pub const HANDOVER: &str = "milena.handover.version";
 
 /// Features of a broker, or of a cluster, with the highest level of each.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -122,7 +126,7 @@ mod tests {
     #[test]
     fn published_features_keep_their_text() {
         let always = "group.version=1,share.version=2,streams.version=1,transaction.version=2,\
-            milena.release.version=4,milena.isr.relay.version=1";
+            milena.release.version=4,milena.isr.relay.version=1,milena.handover.version=1";
         assert_eq!(
             Features::supported(false).to_string(),
             format!("{always},milena.checked.timestamps.version=1")

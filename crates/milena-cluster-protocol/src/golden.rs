@@ -61,6 +61,13 @@ fn introduction_frames() {
 }
 
 #[test]
+fn handover_frames() {
+    use handovers::{Request, Response};
+    check!("handovers-request", Request, Request { partitions: [(key(0), 3), (key(1), 9)].into() });
+    check!("handovers-response", Response, Response { broker: 1 });
+}
+
+#[test]
 fn log_end_frames() {
     use log_ends::{Deletion, History, PartitionRequest, Report, Request, Response};
     let deletion = Deletion { leader_epoch: 2, offset: 40 };

@@ -14,6 +14,7 @@ pub mod features;
 mod frame;
 #[cfg(test)]
 mod golden;
+pub mod handovers;
 pub mod introduction;
 pub mod isr_changes;
 pub mod keys;
@@ -54,6 +55,8 @@ pub enum Request {
     Usage(usage::Request),
     /// The progress of mirrors.
     Mirrors(mirrors::Request),
+    /// The preparation for planned elections.
+    Handovers(handovers::Request),
 }
 
 impl Request {
@@ -69,6 +72,7 @@ impl Request {
             disk_topics::KEY => disk_topics::Request::decode(frame).map(Self::DiskTopics),
             usage::KEY => usage::Request::decode(frame).map(Self::Usage),
             mirrors::KEY => mirrors::Request::decode(frame).map(Self::Mirrors),
+            handovers::KEY => handovers::Request::decode(frame).map(Self::Handovers),
             _ => return None,
         })
     }
@@ -90,6 +94,8 @@ mod tests {
         assert_eq!(Request::decode(&requested.encode()[4..]), Some(Ok(Request::Usage(requested))));
         let requested = mirrors::Request {};
         assert_eq!(Request::decode(&requested.encode()[4..]), Some(Ok(Request::Mirrors(requested))));
+        let requested = handovers::Request::default();
+        assert_eq!(Request::decode(&requested.encode()[4..]), Some(Ok(Request::Handovers(requested))));
         for request in [&[][..], &[0], &[0, 18, 0, 4], &[0, 3, 0, 12, 0, 0, 0, 1]] {
             assert_eq!(Request::decode(request), None);
         }

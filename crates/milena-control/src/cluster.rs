@@ -7,7 +7,8 @@ mod zones;
 
 pub use image::{BrokerInfo, ClusterImage, Entity, Settings, Topic};
 pub use milena_cluster_protocol::features::{
-    CHECKED_TIMESTAMPS, Features, ISR_RELAY, OBJECT_STORAGE, RELEASE, SHARE_VERSION, STREAMS_VERSION,
+    CHECKED_TIMESTAMPS, Features, HANDOVER, ISR_RELAY, OBJECT_STORAGE, RELEASE, SHARE_VERSION,
+    STREAMS_VERSION,
 };
 pub use users::{CredentialsSecret, User, Users, acls};
 pub use zones::ClientZones;

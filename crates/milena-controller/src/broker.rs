@@ -32,6 +32,8 @@ pub struct Broker {
     pub node: Option<String>,
     /// Whether the broker has asked to hand over its leadership, for example to shut down.
     pub draining: bool,
+    /// Whether the broker pauses its appends before a planned election if it is asked to.
+    pub supports_handover: bool,
     /// Partitions whose logs are offline on this broker.
     pub offline: Offline,
     /// Partitions for which this broker remembers a newer state than the API server stores, as after an etcd

@@ -27,6 +27,7 @@ use crate::cluster_view::ClusterView;
 use crate::disruption::Evictable;
 use crate::election::ElectionReason;
 use crate::election_requests::election_annotation;
+use crate::leader_handovers::Handovers;
 use crate::min_in_sync::MinInSync;
 use crate::mirrors::{Mirrored, Switch};
 use crate::placer::Placer;
@@ -102,6 +103,8 @@ pub(crate) struct Planner {
     pub(crate) waiting: BTreeSet<String>,
     /// Elections requested through [`Controller::ask_elections`].
     pub(crate) requested_elections: BTreeMap<PartitionKey, ElectionRequest>,
+    /// Planned elections that wait for their leaders, or are being stored.
+    pub(crate) leader_handovers: Handovers,
     /// Recovery elections and unclean elections that are comparing logs.
     pub(crate) recoveries: Recoveries,
     /// Partitions that stay without a leader after an etcd restore until their state is recovered, and the
@@ -211,6 +214,9 @@ impl Controller {
         // outdated: the previous operator may have given such logs to a new KafkaTopic, and then deleted that
         // topic.
         self.planner.disks = DiskTopics::default();
+        // The leaders have resumed their appends since this controller was last active.
+        let handovers = std::mem::take(&mut self.planner.leader_handovers);
+        self.planner.dirty_chunks.extend(handovers.into_keys());
     }
 
     /// Applies a broker's current state, or `None` if the broker does not exist. A plain Lease renewal causes
@@ -425,6 +431,7 @@ impl Controller {
 
     fn forget_chunk(&mut self, chunk: u32) {
         self.planner.dirty_chunks.remove(&chunk);
+        self.planner.leader_handovers.remove(&chunk);
         self.planner.recoveries.remove(&chunk);
         self.planner.restores.remove(&chunk);
         self.replace_chunk(chunk, None);

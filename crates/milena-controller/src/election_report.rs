@@ -28,7 +28,8 @@ pub(crate) struct ElectionTally {
     pub(crate) found_older: usize,
     /// Every partition that changed.
     pub(crate) changed: Elections,
-    /// Partitions whose requested unclean election is waiting for log end offsets.
+    /// Partitions whose election is waiting for a handover or, if it is a requested unclean election, for log end
+    /// offsets.
     pub(crate) pending: Vec<PartitionKey>,
 }
 

@@ -57,9 +57,13 @@ impl ElectionRequests {
     }
 
     /// Runs a requested or automatic preferred leader election. Returns the new partition state and the reason,
-    /// or `None` if no election is possible.
-    pub(crate) fn elect_preferred(&self, ballot: &Election<'_>) -> Option<(PartitionState, ElectionReason)> {
-        if self.current_kind(ballot) == Some(ElectionType::Preferred) {
+    /// or `None` if no election is possible. `has_begun` is whether an earlier plan has begun its handover.
+    pub(crate) fn elect_preferred(
+        &self,
+        ballot: &Election<'_>,
+        has_begun: bool,
+    ) -> Option<(PartitionState, ElectionReason)> {
+        if has_begun || self.current_kind(ballot) == Some(ElectionType::Preferred) {
             return ballot.hold(ElectionType::Preferred);
         }
         let left = self.preferred_elections_left.get().checked_sub(1)?;
@@ -159,7 +163,7 @@ impl Planner {
 
     /// Schedules the removal of the KafkaTopic annotations whose requested elections are finished. They are
     /// finished if this call to [`Controller::plan`] changed none of the partitions that the annotation
-    /// names, and none is waiting for log end offsets. Each election is then either complete or impossible.
+    /// names, and none is waiting for a broker. Each election is then either complete or impossible.
     pub(crate) fn finish_election_requests(
         &mut self,
         inputs: &Inputs,

@@ -38,6 +38,7 @@ mod election_report;
 mod election_requests;
 mod handover;
 mod isr_shrink;
+mod leader_handovers;
 mod leader_writes;
 pub mod lease;
 mod load_balancing;

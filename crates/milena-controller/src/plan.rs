@@ -28,6 +28,7 @@ use crate::{
     election::{Election, ElectionReason},
     election_report::ElectionTally,
     election_requests::{ElectionRequests, HandledElectionRequest},
+    leader_handovers::Handover,
     load_balancing::BalanceStatus,
     reassignments::{RebalanceStatus, describe_missing_space},
     recovery::Recovery,
@@ -481,6 +482,7 @@ impl Planner {
         let mut leaders = held.leaders;
         let mut heard = self.recoveries.remove(&chunk).unwrap_or_default();
         let mut waiting = BTreeMap::new();
+        let earlier_handovers = self.leader_handovers.remove(&chunk).unwrap_or_default();
         let elected_in: BTreeMap<i32, i64> =
             before.broker_epochs.iter().filter_map(|(id, epoch)| Some((id.parse().ok()?, *epoch))).collect();
         for (name, text) in &before.partitions {
@@ -492,8 +494,19 @@ impl Planner {
             }
             let elected_in = state.leader.and_then(|id| elected_in.get(&id)).copied();
             let ballot = Election { key, state: &state, brokers: &inputs.brokers, elected_in };
-            let (found, recovery) = inputs.elect(&ballot, requests, heard.remove(&key), writes.now);
+            let earlier = earlier_handovers.get(&key).copied().filter(|handover| handover.applies_to(&state));
+            let (mut found, recovery) =
+                inputs.elect(&ballot, requests, earlier, heard.remove(&key), writes.now);
             waiting.extend(recovery.map(|recovery| (key, recovery)));
+            if let Some((next, why)) = &found
+                && let Some(handover) = Handover::before(&ballot, next, *why, earlier)
+            {
+                self.leader_handovers.entry(chunk).or_default().insert(key, handover);
+                if !handover.is_finished() {
+                    tally.pending.push(key);
+                    found = None;
+                }
+            }
             let Some((next, why)) = found else {
                 leaders.extend(state.leader);
                 if let Some(next) = inputs.remove_dead(key, &state) {
@@ -535,10 +548,12 @@ impl Inputs {
         &self,
         ballot: &Election<'_>,
         requests: &ElectionRequests,
+        handover: Option<Handover>,
         recovery: Option<Recovery>,
         now: Timestamp,
     ) -> (Option<(PartitionState, ElectionReason)>, Option<Recovery>) {
-        let clean = ballot.decide().or_else(|| requests.elect_preferred(ballot));
+        let has_begun = handover.is_some_and(|handover| handover.is_preferred());
+        let clean = ballot.decide().or_else(|| requests.elect_preferred(ballot, has_begun));
         if clean.is_some() || ballot.state.leader.is_some() {
             return (clean, None);
         }

@@ -13,6 +13,7 @@ mod handover;
 mod identity;
 mod isr_shrink;
 mod joining;
+mod leader_handovers;
 mod lease;
 mod load_balancing;
 mod log_comparison;

@@ -253,6 +253,14 @@ impl Connection {
         socket::limit_receive_buffer(&self.tcp, bytes);
     }
 
+    /// Makes closing the connection reset it. The peer's next write then fails, instead of vanishing.
+    ///
+    /// # Errors
+    /// Returns the socket's error.
+    pub fn reset_on_close(&self) -> io::Result<()> {
+        socket::reset_on_close(&self.tcp)
+    }
+
     /// Reads available bytes into the spare capacity of `buffer`. Returns their number, or 0 if the peer has
     /// closed the connection.
     ///

@@ -1,6 +1,6 @@
 //! Sets the socket options of a connection.
 
-use std::io;
+use std::{io, time::Duration};
 
 use milena_config::BrokerConfig;
 use milena_system::{set_congestion_control, set_unsent_limit};
@@ -53,6 +53,11 @@ pub(crate) fn limit_receive_buffer(stream: &TcpStream, bytes: usize) {
     if let Err(error) = SockRef::from(stream).set_recv_buffer_size(bytes / 2) {
         debug!(%error, "failed to limit the receive buffer; keeping the default size");
     }
+}
+
+/// Makes closing the socket send a reset.
+pub(crate) fn reset_on_close(stream: &TcpStream) -> io::Result<()> {
+    SockRef::from(stream).set_linger(Some(Duration::ZERO))
 }
 
 /// Returns whether both ends of the connection are on this host.

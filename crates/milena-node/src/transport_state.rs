@@ -1,5 +1,5 @@
-//! The state of replication through object storage that request handlers share with the tasks of
-//! `milena_peers::transport`. Nothing here does I/O.
+//! The state of replication through object storage, and of relayed `acks=0` batches, that request handlers share
+//! with the tasks of `milena_peers::transport`. Nothing here does I/O.
 
 mod backlog;
 pub mod budget;
@@ -12,7 +12,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use bytes::Bytes;
 use milena_control::cluster::{ClusterImage, OBJECT_STORAGE};
 use milena_net::LogLimiter;
-use tokio::sync::watch;
+use parking_lot::Mutex;
+use tokio::{sync::watch, time::Instant};
 
 use crate::memory::Budgets;
 use cache::Cache;
@@ -36,7 +37,8 @@ pub struct TransportState {
     pub failure: watch::Sender<Option<String>>,
     /// Whether the broker is shutting down, and therefore forwards requests without delay.
     pub is_stopping: watch::Sender<bool>,
-    is_handing_over: AtomicBool,
+    /// When this broker last relayed an `acks=0` batch that was sent to it instead of the leader.
+    pub relayed_at: Mutex<Option<Instant>>,
 }
 
 impl TransportState {
@@ -50,7 +52,7 @@ impl TransportState {
             cache: Cache::new(budgets.transport_cache_bytes()),
             failure: watch::Sender::default(),
             is_stopping: watch::Sender::new(false),
-            is_handing_over: AtomicBool::new(false),
+            relayed_at: Mutex::default(),
         }
     }
 
@@ -68,16 +70,6 @@ impl TransportState {
     pub async fn begin_shutdown(&self) {
         self.is_stopping.send_replace(true);
         self.drain().await;
-    }
-
-    /// Sets whether this broker is giving up its leaderships, so that forwarded batches wait for the next leaders.
-    pub fn set_handing_over(&self, is_handing_over: bool) {
-        self.is_handing_over.store(is_handing_over, Ordering::Relaxed);
-    }
-
-    /// Returns the value from [`TransportState::set_handing_over`].
-    pub fn is_handing_over(&self) -> bool {
-        self.is_handing_over.load(Ordering::Relaxed)
     }
 
     /// Returns why this broker has fallen back to direct replication, or `None` if it has not.

@@ -7,6 +7,8 @@
 //! The bucket is only a transport. A record is acknowledged when it is in the replicas' logs, and whoever
 //! sends a reference can send the bytes instead (safety rule 24).
 //!
+//! A former leader uses the same links, without the bucket, to relay `acks=0` batches of any topic.
+//!
 //! - `routing` decides where clients and batches go.
 //! - `batcher` collects admitted requests into objects, `uploads` writes those in order, and `link` delivers
 //!   them to leaders.

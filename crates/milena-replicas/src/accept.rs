@@ -27,6 +27,17 @@ impl ProduceVersion {
         self.0 < 3
     }
 
+    /// Converts `records` to a batch if they are a legacy message set that this version allows.
+    ///
+    /// # Errors
+    /// The message set is invalid or too large.
+    pub fn up_convert(self, records: Bytes) -> Result<Bytes, RecordsError> {
+        match magic_of(&records) {
+            Some(magic) if magic < MAGIC && self.takes_message_sets() => up_convert(&records, MAX_IN_MEMORY),
+            _ => Ok(records),
+        }
+    }
+
     /// Returns whether the request may use zstd (KIP-110).
     pub fn takes_zstd(self) -> bool {
         self.0 >= 7
@@ -78,10 +89,7 @@ pub(crate) fn accept(
     version: ProduceVersion,
     now_ms: i64,
 ) -> Result<AcceptedBatch, RecordsError> {
-    let records = match magic_of(&records) {
-        Some(magic) if magic < MAGIC && version.takes_message_sets() => up_convert(&records, MAX_IN_MEMORY)?,
-        _ => records,
-    };
+    let records = version.up_convert(records)?;
     let rules = ProduceRules {
         max_message_bytes: config.max_message_bytes,
         allow_zstd: version.takes_zstd(),

@@ -42,6 +42,8 @@ pub struct Produced {
     pub bytes: u64,
     /// Leader epoch of the append.
     pub leader_epoch: i32,
+    /// See [`Append::is_retry_safe`].
+    pub is_retry_safe: bool,
 }
 
 /// The replicas that must have an append before it is acknowledged.
@@ -71,12 +73,23 @@ pub struct Append<'a> {
     pub source: Option<&'a ObjectBytes>,
     /// The check for topics that require schemas, or `None` if the batch is exempt.
     pub check_schemas: Option<SchemaCheck<'a>>,
+    /// Whether the log would recognize a retry of the batch. If so, its acknowledgment fails as soon as the ISR is too
+    /// small, instead of holding up the responses behind it.
+    pub is_retry_safe: bool,
 }
 
 impl Append<'_> {
     /// Describes a batch that is checked against neither a transaction nor schemas.
     pub fn new(records: Bytes, acks: Acks, version: ProduceVersion) -> Self {
-        Append { records, acks, version, guard: Guard::Epoch, source: None, check_schemas: None }
+        Append {
+            records,
+            acks,
+            version,
+            guard: Guard::Epoch,
+            source: None,
+            check_schemas: None,
+            is_retry_safe: false,
+        }
     }
 }
 
@@ -89,6 +102,8 @@ pub(super) struct AppendOptions {
     pub source: Option<ObjectRange>,
     /// See [`ProduceVersion::restarts_sequence`].
     pub restarts_sequence: bool,
+    /// Whether the append is deferred while the leader is paused. Only the appends of producers are.
+    pub obeys_pause: bool,
 }
 
 /// Returns the batch that ends a transaction.
@@ -145,7 +160,7 @@ impl Partition {
     /// NOT_LEADER_OR_FOLLOWER, NOT_ENOUGH_REPLICAS, invalid records or a storage error. A transactional batch
     /// also fails if it does not pass the check that [`Append::guard`] selects.
     pub fn append(&self, append: Append<'_>) -> Result<Produced, PartitionError> {
-        let Append { records, acks, version, guard, source, check_schemas } = append;
+        let Append { records, acks, version, guard, source, check_schemas, is_retry_safe } = append;
         // Check leadership before validating the records. Clients retry often while they look for a new
         // leader, and validating each retry would waste CPU time.
         if !self.is_leader() {
@@ -166,8 +181,12 @@ impl Partition {
             expected: None,
             source: source.and_then(|source| source.locate(&accepted.bytes)),
             restarts_sequence: version.restarts_sequence(&accepted.header),
+            obeys_pause: true,
         };
-        watched(|| self.write_as_leader(&accepted.batch(), Origin::Client, guard, acks, now_ms, options))
+        let produced = watched(|| {
+            self.write_as_leader(&accepted.batch(), Origin::Client, guard, acks, now_ms, options)
+        })?;
+        Ok(Produced { is_retry_safe, ..produced })
     }
 
     /// Appends a batch only if this broker leads in `leader_epoch` and the log ends at `end`. This is a
@@ -267,10 +286,13 @@ impl Partition {
         guard: Guard,
         acks: Acks,
         now_ms: i64,
-        AppendOptions { expected, source, restarts_sequence }: AppendOptions,
+        AppendOptions { expected, source, restarts_sequence, obeys_pause }: AppendOptions,
     ) -> Result<Produced, PartitionError> {
         let mut log = self.log.lock();
         let Some(open) = &mut *log else { return Err(self.not_leader()) };
+        if obeys_pause && self.is_paused() {
+            return Err(PartitionError::deferred(self.index, Deferral::Handover));
+        }
         let epoch = self.epoch_to_append_in(acks)?;
         if expected.is_some_and(|expected| expected != (epoch, self.reader().log_end_offset())) {
             return Err(self.error(
@@ -340,6 +362,7 @@ impl Partition {
             log_start_offset: self.log_start_with(info.log_start_offset).unwrap_or(-1),
             bytes: u64::try_from(batch.bytes.len()).unwrap_or(0),
             leader_epoch: epoch,
+            is_retry_safe: false,
         })
     }
 
@@ -414,10 +437,17 @@ impl Partition {
         // Check the leadership after reading the offset, which is only meaningful if this broker was still
         // the leader when it was read.
         if !self.leadership.covers(produced.leader_epoch) {
-            return Some(Err(self.not_leader()));
+            // A response can be due long after its commit, because it follows the connection's earlier responses.
+            let is_committed =
+                self.leadership.committed_before_end(produced.leader_epoch, produced.last_offset);
+            return Some(if is_committed { Ok(()) } else { Err(self.not_leader()) });
         }
         if is_reached {
             return Some(Ok(()));
+        }
+        if produced.is_retry_safe && acks == Acks::All && self.is_below_min_isr.load(Ordering::Acquire) {
+            let message = "the ISR fell below min.insync.replicas before the records were committed";
+            return Some(Err(self.error(ResponseError::NotEnoughReplicasAfterAppend, message)));
         }
         // After a disk failure the append can never be acknowledged.
         self.reader().check_writable().err().map(|error| Err(self.storage_error(&error)))
@@ -427,7 +457,7 @@ impl Partition {
     ///
     /// # Errors
     /// KAFKA_STORAGE_ERROR if the disk failed, or NOT_LEADER_OR_FOLLOWER if another broker may have led
-    /// since. The records may or may not survive.
+    /// since. See also [`Append::is_retry_safe`]. The records may or may not survive.
     pub async fn acknowledged(
         &self,
         produced: &Produced,
@@ -455,10 +485,14 @@ impl Partition {
 
 #[cfg(test)]
 mod tests {
+    use std::{pin::pin, task::Poll};
+
+    use futures::poll;
+    use milena_config::{BrokerConfig, Values};
     use milena_replication::Source;
 
     use super::*;
-    use crate::testing::leads;
+    use crate::testing::{leads, one_record};
 
     #[test]
     fn conditional_append_checks_end_offset_and_epoch() {
@@ -470,6 +504,31 @@ mod tests {
         assert_eq!(partition.append_behind(&batch, 5, end).unwrap().base_offset, end);
         assert!(partition.append_behind(&batch, 5, end).is_err());
         assert_eq!(partition.reader().log_end_offset(), end + 1);
+    }
+
+    #[tokio::test]
+    async fn small_isr_fails_only_appends_whose_retry_is_recognized() {
+        let partition = leads(4);
+        let own = [("min.insync.replicas".to_owned(), "2".into())].into();
+        partition.set_config(TopicConfig::resolve(&BrokerConfig::new(Values::default()), &own).into());
+        let set_isr = |partition_epoch: i32, members: &str| {
+            let state =
+                format!("replicas=0,1 leader=0 leaderEpoch=6 partitionEpoch={partition_epoch} {members}");
+            partition.act_on(&state.parse().unwrap(), Source::Store);
+        };
+        set_isr(10, "isr=0.00000001-0,1.00000002-0 elr=");
+        let [plain, idempotent] = [false, true].map(|is_retry_safe| {
+            let append = Append::new(one_record(), Acks::All, ProduceVersion(9));
+            partition.append(Append { is_retry_safe, ..append }).unwrap()
+        });
+        let mut waits = pin!(partition.replicated(&idempotent));
+        assert!(poll!(&mut waits).is_pending());
+        set_isr(11, "isr=0.00000001-0 elr=1.00000002-0");
+        let code = poll!(&mut waits).map_err(|error| error.code);
+        assert_eq!(code, Poll::Ready(Err(ResponseError::NotEnoughReplicasAfterAppend)));
+        assert_eq!(partition.acknowledgement(&plain, Acks::All), None);
+        set_isr(12, "isr=0.00000001-0,1.00000002-0 elr=");
+        assert_eq!(partition.acknowledgement(&idempotent, Acks::All), None);
     }
 
     #[test]

@@ -33,6 +33,8 @@ pub enum Deferral {
     Mirror,
     /// The batch must wait for a refresh of the cached schemas.
     Schemas,
+    /// The batch must wait for a planned election, or for the end of the leader's pause.
+    Handover,
 }
 
 impl PartitionError {
@@ -56,6 +58,7 @@ impl PartitionError {
                 "the partition belongs to a KafkaMirror and does not accept writes at the moment"
             }
             Deferral::Schemas => "the broker has not read the newest schemas yet",
+            Deferral::Handover => "the partition is being handed over to another leader",
         };
         let error = PartitionError::new(partition, ResponseError::NotEnoughReplicas, message);
         PartitionError { deferral: Some(deferral), ..error }

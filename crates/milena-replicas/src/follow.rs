@@ -66,10 +66,10 @@ impl Partition {
         self.publish(&replica, moved || served.moved);
         if matches!(served.answer, LeaderResponse::Refused(Refusal::HigherEpoch { .. })) {
             warn!(partition = %self.name(), epoch = fetch.leader_epoch, "a follower has a newer leader epoch; giving up leadership");
-            self.leadership.end();
+            self.end_leadership();
             drop(replica);
             self.announce_change();
-        } else if replica.is_incomplete() && self.leadership.end() {
+        } else if replica.is_incomplete() && self.end_leadership() {
             error!(
                 partition = %self.name(), follower = fetch.replica.broker, committed,
                 "DAMAGE: the log lacks committed records that a follower has; giving up leadership to copy them. Check the disk"
@@ -101,7 +101,7 @@ impl Partition {
                 self.successor.store(Some(Arc::new(successor)));
             }
             replica.saw_epoch(successor.epoch);
-            replica.leader().is_none() && self.leadership.end()
+            replica.leader().is_none() && self.end_leadership()
         };
         if led {
             self.announce_change();

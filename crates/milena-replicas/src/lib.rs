@@ -36,6 +36,7 @@ mod mirror;
 mod open_transactions;
 mod overtaking;
 mod partition;
+mod pause;
 mod placeholders;
 mod read;
 mod rebuild;

@@ -74,6 +74,8 @@ pub struct Partition {
     /// The leader epochs that this broker's current, uninterrupted leadership of the partition spans. Changed
     /// only under the `replica` lock.
     pub(super) leadership: LeadershipEpochs,
+    /// Whether the leader has fewer in-sync replicas than `min.insync.replicas`. Changed only under the `replica` lock.
+    pub(super) is_below_min_isr: AtomicBool,
     /// Offset below which records are flushed as `flush.messages` requires.
     pub(super) durable_end: AtomicI64,
     /// Whether the log's config syncs every write, whatever `flush.messages` says. Changed only under both locks.
@@ -152,6 +154,7 @@ impl Partition {
             log: DiskMutex::new(Some(log)),
             replica: Mutex::new(TrackedReplica::new(Replica::new(me, remembered, false))),
             leadership: LeadershipEpochs::default(),
+            is_below_min_isr: AtomicBool::new(false),
             error_logged_at_ms: AtomicI64::new(0),
             repairs: Mutex::default(),
             empty_runs: OnceLock::new(),
@@ -398,7 +401,7 @@ impl Partition {
             let _log = self.log.lock();
             let mut replica = self.replica.lock();
             replica.suspend();
-            self.leadership.end()
+            self.end_leadership()
         };
         if led {
             warn!(
@@ -416,7 +419,7 @@ impl Partition {
         let refuses = {
             let _log = self.log.lock();
             let mut replica = self.replica.lock();
-            self.leadership.end();
+            self.end_leadership();
             replica.freeze(known)
         };
         self.announce_change();
@@ -428,7 +431,7 @@ impl Partition {
         let mut log = self.log.lock();
         {
             let mut replica = self.replica.lock();
-            self.leadership.end();
+            self.end_leadership();
             replica.stand_down();
         }
         let taken = log.take();

@@ -64,7 +64,7 @@ impl Partition {
                 // If this broker was already the leader but not in the directly preceding epoch, another
                 // broker may have led in between. End the earlier leadership first, so that it does not count
                 // as uninterrupted.
-                self.leadership.end_before(state.leader_epoch);
+                self.leadership.end_before(state.leader_epoch, conditions.high_watermark);
                 self.durable_end.store(conditions.durable_end, Ordering::Release);
                 self.begin_to_lead(&mut replica, log);
                 if is_cutover {
@@ -85,10 +85,16 @@ impl Partition {
         self.state.store(Arc::new(state.clone()));
         match replica.leader() {
             Some(leader) => self.leadership.begin(leader.epoch()),
-            None => drop(self.leadership.end()),
+            None => drop(self.end_leadership()),
         }
         // Waiting requests must now be redirected or, if this broker became leader, can be served.
         self.announce_change();
+    }
+
+    /// Marks this broker as no longer leading, and returns whether it was the leader. The caller holds the `replica`
+    /// lock.
+    pub(super) fn end_leadership(&self) -> bool {
+        self.leadership.end(self.high_watermark())
     }
 
     /// Persists the leader epoch before anything is appended in it.
@@ -107,9 +113,15 @@ impl Partition {
         self.publish(replica, true);
     }
 
-    /// Publishes a new high watermark to readers, and wakes the requests that wait for it.
+    /// Publishes a new high watermark, or an ISR that has become too small, and wakes the requests that wait.
     pub(super) fn publish(&self, replica: &Replica, moved: bool) {
-        if let Some(leader) = replica.leader().filter(|_| moved) {
+        let Some(leader) = replica.leader() else { return };
+        let is_below_min_isr = !leader.has_enough_in_sync();
+        if is_below_min_isr != self.is_below_min_isr.load(Ordering::Relaxed) {
+            self.is_below_min_isr.store(is_below_min_isr, Ordering::Release);
+            self.waiters.wake();
+        }
+        if moved {
             self.high_watermark.store(leader.high_watermark(), Ordering::Release);
             self.waiters.wake();
             self.watchers.mark();

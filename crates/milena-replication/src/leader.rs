@@ -2,6 +2,7 @@
 //! 10).
 
 mod isr;
+mod pause;
 mod sync;
 
 use milena_crds::partition::{Generation, Member, PartitionState};
@@ -51,6 +52,8 @@ pub struct Leader {
     /// Time at which a sync last made progress, or at which none was outstanding, in milliseconds.
     synced_ms: i64,
     high_watermark: i64,
+    /// End of the pause before a planned election, in milliseconds.
+    paused_until_ms: Option<i64>,
 }
 
 /// A follower's progress in this leader epoch.
@@ -116,6 +119,7 @@ impl Leader {
             sync: SyncState::new(zones, state, synced_end),
             synced_ms: now_ms,
             high_watermark: high_watermark.min(log_end),
+            paused_until_ms: None,
         };
         leader.advance();
         Some(leader)

@@ -38,6 +38,10 @@ pub(crate) enum Rule {
     /// watermark waits for every replica. The reason is that ISR changes that it proposed before the restart
     /// may still take effect (safety rule 10).
     ResumesWaiting,
+    /// A leader appends nothing while it waits for a planned election (safety rule 11).
+    PausesAppends,
+    /// A leader confirms a handover only after it has committed its records (safety rule 11).
+    AwaitsCommit,
     /// After an etcd restore, each broker reports its last known partition state to the operator. From then
     /// on, the broker rejects all leader epochs in which it may have led or followed, so that the report
     /// stays true (safety rule 13).

@@ -8,6 +8,7 @@ mod checker;
 mod damage;
 mod exchange;
 mod faults;
+mod handovers;
 mod heal;
 mod log;
 mod lost_log;
@@ -40,6 +41,8 @@ struct RunResult {
     troubles: u32,
     cuts: u64,
     repairs: u64,
+    /// Number of elections that followed a confirmed handover in time.
+    handovers: u64,
     /// Number of power cuts that removed a committed record from a replica, while another zone kept it.
     survived_cuts: u64,
     bucket: transport::Bucket,
@@ -65,7 +68,7 @@ fn run(seed: u64, case: Option<&Case>, trace: bool) -> RunResult {
     crate::rules::disable(rule);
     let mut rng = Random::new(seed);
     let profile = case.map_or_else(
-        || Profile::random(&mut rng).with_random_transport(seed).with_random_zones(seed),
+        || Profile::random(&mut rng).with_random_transport(seed).with_random_zones(seed).with_handovers(seed),
         |case| case.profile,
     );
     let mut world = World::new(profile, rng, broken, trace);
@@ -91,6 +94,7 @@ fn run(seed: u64, case: Option<&Case>, trace: bool) -> RunResult {
         troubles: world.troubles,
         cuts: world.checker.cuts,
         repairs: world.damage.repairs,
+        handovers: world.handovers,
         survived_cuts: world.protection.survived_cuts,
         bucket: world.bucket,
         put_back: world.put_back,

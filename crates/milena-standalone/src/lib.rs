@@ -22,7 +22,7 @@ use std::{
 
 use k8s_openapi::jiff::Timestamp;
 use kafka_protocol::ResponseError;
-use milena_cluster_protocol::log_ends;
+use milena_cluster_protocol::{features::HANDOVER, handovers, log_ends};
 use milena_control::{
     Refusal,
     cluster::{BrokerInfo, ClusterImage},
@@ -149,6 +149,7 @@ impl Standalone {
             generation,
             rack,
             draining: false,
+            supports_handover: info.features.level(HANDOVER) > 0,
             offline: Default::default(),
             older: Default::default(),
             lists_topics: false,
@@ -268,6 +269,30 @@ impl Standalone {
     /// in-sync replicas may have lost records.
     pub fn wanted_log_ends(&self) -> BTreeMap<i32, Vec<(PartitionKey, log_ends::PartitionRequest)>> {
         self.store.lock().controller().wanted_log_ends()
+    }
+
+    /// Waits for planned elections, and returns the requests for their leaders, by broker id. Pass them to
+    /// [`Standalone::finish_handovers`] afterward.
+    pub async fn next_handover_requests(&self) -> BTreeMap<i32, handovers::Request> {
+        // Every run of the controller publishes an image.
+        let mut images = self.images.subscribe();
+        loop {
+            let requests = block_in_place(|| self.store.lock().controller().take_handover_requests());
+            if !requests.is_empty() || images.changed().await.is_err() {
+                return requests;
+            }
+        }
+    }
+
+    /// Runs the elections that waited for these requests.
+    ///
+    /// # Errors
+    /// An object cannot be written.
+    pub fn finish_handovers(&self, requests: &BTreeMap<i32, handovers::Request>) -> Result<(), Refusal> {
+        self.change(|store| {
+            requests.values().for_each(|request| store.controller().finish_handovers(request));
+            Ok(())
+        })
     }
 
     /// Returns the brokers whose disk usage the controller needs for placement.

@@ -5,6 +5,7 @@ use std::time::Duration;
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
+use milena_cluster_protocol::features::HANDOVER;
 use milena_cluster_protocol::lease::{LeaseReport, OperatorAnnotations};
 use milena_cluster_protocol::{Endpoint, PublicKey};
 use milena_controller::broker::{Broker, Liveness};
@@ -88,6 +89,7 @@ pub(crate) fn read(cluster: &str, lease: &Lease) -> Option<(i32, ParsedLease)> {
         rack,
         node: None,
         draining: report.draining,
+        supports_handover: report.features.level(HANDOVER) > 0,
         offline: report.offline,
         older: report.older,
         lists_topics: report.protocol_version >= DISK_TOPICS_VERSION,

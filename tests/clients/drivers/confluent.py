@@ -96,8 +96,8 @@ def transaction(id, topic, records, offsets, commit=None):
         sender.commit_transaction(PATIENCE) if commit else sender.abort_transaction(PATIENCE)
 
 
-def flood(name, topic, partitions, pause):
-    """Starts an idempotent producer with acks=all."""
+def flood(name, topic, partitions, pause, settings=None):
+    """Starts a producer. Unless `settings` say otherwise, it is idempotent and has acks=all."""
     sender = Producer(
         {
             **SERVER,
@@ -105,6 +105,7 @@ def flood(name, topic, partitions, pause):
             "linger.ms": 5,
             "message.timeout.ms": PATIENCE * 1000,
             "reconnect.backoff.max.ms": 500,
+            **(settings or {}),
         }
     )
 

@@ -5,16 +5,17 @@ use std::{borrow::Cow, sync::Arc};
 use kafka_protocol::ResponseError;
 use milena_auth::acl::{AclOperation, AclResourceType};
 use milena_control::cluster::Topic;
+use milena_crds::partition::PartitionKey;
 use milena_protocol::{ProduceRequest, ProducedTopic};
 use milena_records::BatchHeader;
 use milena_replicas::{Partition, PartitionError, View};
 
-use super::{BY_TOPIC_ID, Batch, Call, Destination, Outcome, ProduceCall, transactions};
+use super::{BY_TOPIC_ID, Batch, Call, Destination, Outcome, ProduceCall, relay::Misdirected, transactions};
 
 const WRITE: AclOperation = AclOperation::Write;
 
 impl ProduceCall {
-    /// Gives each batch its first outcome: rejected, or routed to the local log.
+    /// Gives each batch its first outcome: rejected, routed to the local log, or misdirected.
     pub(super) fn authorize(&mut self, view: &View) {
         let (call, request) = (&self.call, &self.request);
         let may_write = allow_transaction(call, request);
@@ -23,10 +24,24 @@ impl ProduceCall {
         while let Some(topic) = topics.topic() {
             let found = may_write.and_then(|()| find_topic(call, view, &topic));
             while let Some(partition) = topics.partition() {
-                self.outcomes.0.push(match find_replica(view, found, request.acks, partition.index) {
-                    Ok(replica) => Outcome::Routed(Batch { replica, records: partition.records }, local),
-                    Err(error) => Outcome::Rejected(error),
-                });
+                self.outcomes.0.push(
+                    match (find_replica(view, found, request.acks, partition.index), found) {
+                        (Ok(replica), _) => {
+                            Outcome::Routed(Batch { replica, records: partition.records }, local)
+                        }
+                        (Err(error), Ok(topic))
+                            if request.acks == 0 && error.code == ResponseError::NotLeaderOrFollower =>
+                        {
+                            Outcome::Misdirected(Box::new(Misdirected {
+                                topic: topic.name.clone(),
+                                key: PartitionKey { topic_id: topic.id, partition: partition.index },
+                                records: partition.records,
+                                min_leader_epoch: -1,
+                            }))
+                        }
+                        (Err(error), _) => Outcome::Rejected(error),
+                    },
+                );
             }
         }
     }

@@ -11,10 +11,8 @@ use kafka_protocol::ResponseError;
 use milena_coordinators::Guard;
 use milena_coordinators_io::{Codes, Coordinators, join};
 use milena_mirror_io::{Admission, Mirrors, ProduceParams, ProduceProxy, ProxiedBatch, ProxyRoute};
-use milena_records::{
-    BatchHeader, MAGIC_V2, ProduceRules, RecordsError, magic_of, up_convert, validate_produce,
-};
-use milena_replicas::{PartitionError, ProduceVersion, clock::now_ms};
+use milena_records::{BatchHeader, ProduceRules, RecordsError, validate_produce};
+use milena_replicas::{Deferral, PartitionError, ProduceVersion, clock::now_ms};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::{Batch, Outcome, ProduceCall, append_batch, transactions};
@@ -34,8 +32,6 @@ const RETRY_DELAYS: ExponentialBuilder = ExponentialBuilder::new()
     .with_min_delay(Duration::from_millis(2))
     .with_max_delay(Duration::from_millis(50))
     .without_max_times();
-/// Maximum decompressed size of a legacy message set.
-const MAX_IN_MEMORY: usize = 100 << 20;
 
 /// The destination of a batch.
 enum Route {
@@ -44,7 +40,7 @@ enum Route {
 }
 
 impl ProduceCall {
-    /// Waits until each batch is appended, rejected, or sent to the mirror's source.
+    /// Waits until each batch is appended, rejected, sent to the mirror's source, or caught in a leader change.
     pub(super) async fn resolve_deferred(&mut self, broker: &Broker, proxy: &mut ProduceProxy) {
         let Broker { mirrors, coordinators, schemas, .. } = broker;
         let begun = Instant::now();
@@ -176,8 +172,14 @@ impl ProduceCall {
                     match admitted.and_then(|()| {
                         append_batch(call, replica, records, self.request.acks, guard, registry)
                     }) {
-                        Err(error) if error.deferral.is_some() => left.push((batch, Admission::Hold)),
-                        Err(error) => self.outcomes.set(batch.place, Outcome::Rejected(error)),
+                        Err(PartitionError {
+                            deferral: Some(Deferral::Mirror | Deferral::Schemas), ..
+                        }) => left.push((batch, Admission::Hold)),
+                        Err(error) => {
+                            if let Some(outcome) = self.outcomes.0.get_mut(batch.place) {
+                                outcome.handle_append_error(self.request.acks, error);
+                            }
+                        }
                         Ok(produced) => {
                             self.outcomes.set(batch.place, Outcome::Appended(batch.replica, produced))
                         }
@@ -226,12 +228,7 @@ impl ProduceCall {
 /// Validates the format of a batch, and up-converts a legacy message set. The cluster that appends the batch
 /// enforces the topic's limits.
 fn checked(records: Bytes, version: ProduceVersion) -> Result<(Bytes, BatchHeader), RecordsError> {
-    let records = match magic_of(&records) {
-        Some(magic) if magic < MAGIC_V2 && version.takes_message_sets() => {
-            up_convert(&records, MAX_IN_MEMORY)?
-        }
-        _ => records,
-    };
+    let records = version.up_convert(records)?;
     let rules = ProduceRules {
         max_message_bytes: usize::MAX,
         allow_zstd: version.takes_zstd(),

@@ -106,7 +106,7 @@ fn has_failed(outcome: &Outcome) -> bool {
         }
         Outcome::FromLeader(_, result) => result.error_code != 0,
         // The batch timed out before it was dispatched.
-        Outcome::Routed(..) => true,
+        Outcome::Routed(..) | Outcome::Misdirected(_) => true,
         Outcome::Appended(..) | Outcome::Forwarded(_) | Outcome::Proxied(_) => false,
     }
 }

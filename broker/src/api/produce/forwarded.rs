@@ -1,5 +1,5 @@
-//! Produce at a leader, for requests that an ingress forwarded. The ingress has checked permissions and quotas.
-//! All other checks are the same as for a client's request.
+//! Produce at a leader, for requests that an ingress forwarded or a former leader relayed. That broker has checked
+//! permissions and quotas. All other checks are the same as for a client's request.
 //!
 //! A batch spends hundreds of milliseconds on its way, so every leader change catches some. Rejecting them would
 //! lose those with `acks=0`, so the former leader relays them to the next one.
@@ -21,15 +21,15 @@ use milena_replicas::{ObjectBytes, Partition};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::{Batch, Call, CallError, Destination, Outcome, Outcomes, ProduceCall, Step};
+use super::{
+    Batch, Call, CallError, Destination, Outcome, Outcomes, ProduceCall, Step, relay::LEADER_CHANGE_WAIT,
+};
 use crate::{api::Forwarded, broker::Broker};
 
 /// First version that allows zstd. The ingress may have recompressed the records of an older client.
 const ALLOWS_ZSTD: i16 = 7;
-/// Maximum time for which a request waits for a leader change that may never complete.
-const LEADER_CHANGE_WAIT: Duration = Duration::from_secs(2);
-/// Maximum time for which a request waits for a leader change that is under way. It covers a whole handover.
-const HANDOVER_WAIT: Duration = Duration::from_secs(30);
+/// Maximum time for which an `acks=0` request waits to learn of an election that its sender has seen.
+const ELECTION_WAIT: Duration = Duration::from_secs(30);
 
 /// A request that an ingress forwarded.
 pub(crate) struct IngressRequest {
@@ -98,7 +98,11 @@ impl<'a> IngressLink<'a> {
         let mut produce =
             ProduceCall::new(call, ProduceRequest::read(PRODUCE_VERSION, body.clone())?, Outcomes::default());
         produce.authorize(&node.view());
-        if produce.outcomes.routed().any(|(_, batch, _)| !self.keeps_leading(&batch.replica)) {
+        let is_local = |outcome: &Outcome| match outcome {
+            Outcome::Routed(batch, _) => accepts_appends(&batch.replica),
+            other => !matches!(other, Outcome::Misdirected(_)),
+        };
+        if !produce.outcomes.0.iter().all(is_local) {
             self.route_to_next_leaders(&mut produce, body, received_at).await;
         }
         let mut local = Vec::new();
@@ -119,28 +123,22 @@ impl<'a> IngressLink<'a> {
         Ok(self.await_results(produce, local))
     }
 
-    fn keeps_leading(&self, replica: &Partition) -> bool {
-        replica.is_leader()
-            && !(self.broker.node.transport.is_handing_over() && replica.state().isr.len() > 1)
-    }
-
     /// Waits until the leader of each batch is known, and routes the batch there. This broker must know at
     /// least the sender's leader epoch. Otherwise it may be the next leader itself, and would send the batch back.
     async fn route_to_next_leaders(&self, produce: &mut ProduceCall, body: Bytes, received_at: Instant) {
         let (node, epochs) = (&self.broker.node, leader_epochs(body).unwrap_or_default());
         for (outcome, epoch) in produce.outcomes.0.iter_mut().zip(epochs) {
+            if let Outcome::Misdirected(batch) = outcome {
+                batch.min_leader_epoch = epoch;
+            }
             let Outcome::Routed(Batch { replica, .. }, destination) = outcome else { continue };
-            // The election could truncate a batch that is appended during a handover. With `acks=0`, nobody retries
-            // a batch that is rejected because this broker has not seen the election yet.
+            replica.until_unpaused().await;
+            // With `acks=0`, nobody retries a batch that is rejected because this broker has not seen the election yet.
             let is_behind = produce.request.acks == 0 && replica.state().leader_epoch < epoch;
-            let wait = if node.transport.is_handing_over() || is_behind {
-                HANDOVER_WAIT
-            } else {
-                LEADER_CHANGE_WAIT
-            };
+            let wait = if is_behind { ELECTION_WAIT } else { LEADER_CHANGE_WAIT };
             let leader = node.wait_for(wait.saturating_sub(received_at.elapsed()), |_| {
                 let leader = replica.leader().filter(|known| known.epoch >= epoch)?.leader;
-                (leader != node.id || self.keeps_leading(replica)).then_some(leader)
+                (leader != node.id || replica.is_leader()).then_some(leader)
             });
             if let Some(leader) = leader.await.filter(|leader| *leader != node.id)
                 && (produce.request.acks == 0 || !self.unconfirmed.lock().0.contains_key(&replica.key()))
@@ -170,4 +168,8 @@ impl<'a> IngressLink<'a> {
         }
         results
     }
+}
+
+fn accepts_appends(replica: &Partition) -> bool {
+    replica.is_leader() && !replica.is_paused()
 }

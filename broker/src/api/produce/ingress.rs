@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use kafka_protocol::{ResponseError, error::ParseResponseErrorCode as _};
 use milena_net::LazyTimer;
-use milena_node::transport_state::{BatchResult, ForwardedRequest, ProducerSession, Route};
+use milena_node::transport_state::{BatchResult, ForwardedRequest, PendingResults, ProducerSession, Route};
 use milena_peers::transport;
 use milena_records::BatchHeader;
 use milena_replicas::{PartitionError, ProduceVersion, View};
@@ -90,10 +90,7 @@ impl ProduceCall {
         for (route, batches) in by_route {
             let mut batches = batches.into_iter();
             while let Some((request, positions)) = self.next_request(route, &mut batches) {
-                let results = match self.call.forwarded {
-                    Some(_) => self.call.node.transport.relay(session, route, request).await,
-                    None => self.call.node.transport.forward(session, route, request).await,
-                };
+                let results = self.enqueue(session, route, request).await;
                 self.forwarded.push((positions, results));
             }
         }
@@ -102,6 +99,19 @@ impl ProduceCall {
                 client = self.call.client(),
                 "the producer cannot keep up through the bucket; its records cross zones directly for a while"
             );
+        }
+    }
+
+    /// Queues a request for its leader.
+    pub(super) async fn enqueue(
+        &self,
+        session: &ProducerSession,
+        route: Route,
+        request: ForwardedRequest,
+    ) -> PendingResults {
+        match self.call.forwarded {
+            Some(_) => self.call.node.transport.relay(session, route, request).await,
+            None => self.call.node.transport.forward(session, route, request).await,
         }
     }
 
@@ -159,7 +169,8 @@ impl ProduceCall {
         }
     }
 
-    fn leader_deadline(&self) -> Instant {
+    /// Returns the time until which a batch may wait for its leader.
+    pub(super) fn leader_deadline(&self) -> Instant {
         if self.request.acks == 0 { self.arrived_at + MAX_WAIT } else { self.deadline }
     }
 }

@@ -7,6 +7,8 @@ use milena_coordinators::Guard;
 use milena_node::transport_state::{BatchResult, Route};
 use milena_replicas::{Deferral, Partition, PartitionError, Produced};
 
+use super::relay::{Misdirected, is_misdirected};
+
 /// Number of outcomes for which an idle connection keeps buffer capacity.
 const KEPT_OUTCOMES: usize = 4;
 
@@ -32,6 +34,8 @@ pub(super) enum Destination {
 pub(super) enum Outcome {
     /// Authorized, but without any effect yet.
     Routed(Batch, Destination),
+    /// To be relayed to the leader.
+    Misdirected(Box<Misdirected>),
     /// In the local log.
     Appended(Arc<Partition>, Produced),
     /// On its way to the leader.
@@ -44,10 +48,23 @@ pub(super) enum Outcome {
 }
 
 impl Outcome {
+    /// Advances a routed batch whose append has failed with `error`. `acks` is that of its request.
+    pub(super) fn handle_append_error(&mut self, acks: i16, error: PartitionError) {
+        let Outcome::Routed(Batch { replica, records }, destination) = self else { return };
+        match error.deferral {
+            Some(deferral) => *destination = Destination::Deferred(deferral),
+            None if is_misdirected(acks, replica, &error) => {
+                *self = Outcome::Misdirected(Box::new(Misdirected::new(replica, records.clone())));
+            }
+            None => *self = Outcome::Rejected(error),
+        }
+    }
+
     pub(crate) fn partition(&self) -> i32 {
         match self {
             Outcome::Routed(Batch { replica, .. }, _) | Outcome::Appended(replica, _) => replica.index,
             Outcome::Forwarded(index) | Outcome::Proxied(index) | Outcome::FromLeader(index, _) => *index,
+            Outcome::Misdirected(batch) => batch.key.partition,
             Outcome::Rejected(error) => error.partition,
         }
     }
@@ -69,6 +86,12 @@ impl Outcomes {
         if let Some(known) = self.0.get_mut(position) {
             *known = outcome;
         }
+    }
+
+    /// Returns the batches that wait for a handover.
+    pub(super) fn paused(&mut self) -> impl Iterator<Item = (&Batch, &mut Destination)> {
+        let paused = self.routed().filter(|(.., to)| matches!(to, Destination::Deferred(Deferral::Handover)));
+        paused.map(|(_, batch, destination)| (batch, destination))
     }
 
     /// Returns the batches that have had no effect yet, with their positions in the request.

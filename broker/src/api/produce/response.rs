@@ -6,7 +6,7 @@ use milena_protocol::{EncodeError, ProducePartitionResult, ProduceResponseWriter
 use milena_replicas::PartitionError;
 use tracing::info;
 
-use super::{CallError, Destination, Outcome, Outcomes, ProduceCall, SequenceGaps};
+use super::{CallError, Destination, Outcome, Outcomes, ProduceCall, SequenceGaps, relay::no_leader};
 use crate::api::endpoint;
 
 /// First version whose response includes the current leader (KIP-951).
@@ -107,6 +107,7 @@ impl Outcome {
             Outcome::FromLeader(_, result) => return result,
             Outcome::Rejected(error) => error,
             Outcome::Routed(_, Destination::Deferred(deferral)) => PartitionError::deferred(index, deferral),
+            Outcome::Misdirected(_) => no_leader(index),
             Outcome::Routed(..) => timed_out("earlier requests did not complete in time"),
             Outcome::Forwarded(_) => timed_out("the leader did not respond in time"),
             Outcome::Proxied(_) => timed_out("the mirror's source did not accept the records in time"),

@@ -26,15 +26,24 @@ impl SequenceGaps {
     /// in the order of their requests.
     pub(super) fn apply(&mut self, topic: &ProducedTopic, index: i32, result: &mut BatchResult) {
         use ResponseError::{
-            KafkaStorageError, NotEnoughReplicas, NotLeaderOrFollower, OutOfOrderSequenceNumber,
-            RequestTimedOut,
+            KafkaStorageError, NotEnoughReplicas, NotEnoughReplicasAfterAppend, NotLeaderOrFollower,
+            OutOfOrderSequenceNumber, RequestTimedOut,
         };
         if self.0.is_empty() && result.error_code == 0 {
             return;
         }
         let key = self.0.hasher().hash_one((&topic.name, topic.id, index));
         match (result.error_code.err(), self.0.remove(&key)) {
-            (Some(KafkaStorageError | NotEnoughReplicas | NotLeaderOrFollower | RequestTimedOut), _) => {
+            (
+                Some(
+                    KafkaStorageError
+                    | NotEnoughReplicas
+                    | NotEnoughReplicasAfterAppend
+                    | NotLeaderOrFollower
+                    | RequestTimedOut,
+                ),
+                _,
+            ) => {
                 if self.0.len() >= MAX_PARTITIONS {
                     self.0.clear();
                 }

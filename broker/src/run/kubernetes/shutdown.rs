@@ -8,7 +8,7 @@ use milena_storage::LogDirs;
 use tokio::{task::spawn_blocking, time::timeout};
 use tracing::warn;
 
-use crate::run::{Running, forwarding};
+use crate::run::{Running, controlled_shutdown};
 
 /// Time for which a stopping broker waits for a failed Lease renewal to recover. It covers one retry.
 const RECOVERY_TIMEOUT: Duration = Duration::from_millis(1500);
@@ -19,10 +19,10 @@ pub(crate) async fn hand_over_and_flush(running: &Running, kubernetes: &Kubernet
     let node = &running.broker().node;
     let hand_over = async {
         tokio::select! {
-            () = running.hand_over(|| kubernetes.drain()) => {}
+            () = controlled_shutdown::hand_over(node, || kubernetes.drain()) => {}
             () = until_unreachable(kubernetes) => {
                 warn!("cannot renew the Lease; stopping without handing over leadership");
-                forwarding::resume_appends(node);
+                controlled_shutdown::resume_appends(node);
             }
         }
     };

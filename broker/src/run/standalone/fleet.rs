@@ -29,7 +29,7 @@ use crate::{
     local_client::own_address,
     process::BrokerProcess,
     reports,
-    run::{Running, announce_schemas, control::ControlCommand, forwarding},
+    run::{Running, announce_schemas, control::ControlCommand, controlled_shutdown},
     zookeeper::Serving,
 };
 
@@ -148,10 +148,12 @@ impl Fleet {
         if self.running.len() == 1 && self.running.contains_key(&id) {
             return Err(format!("broker {id} is the last running broker: stop the process instead (Ctrl-C)"));
         }
-        let Some(running) = self.running.remove(&id) else {
+        let Some(mut running) = self.running.remove(&id) else {
             return Err(format!("there is no broker {id} in this process"));
         };
-        running.hand_over(|| self.change(id, Liveness::Alive, true)).await;
+        let drain = || self.change(id, Liveness::Alive, true);
+        controlled_shutdown::hand_over(&running.broker().node, drain).await;
+        running.close_clients().await;
         // Stop fetching from leaders first, so that no leader waits for this follower while it shuts down.
         running.broker().peers.replication.stop();
         self.change(id, Liveness::Dead, false);
@@ -214,10 +216,13 @@ impl Fleet {
     }
 
     /// Stops all brokers cleanly.
-    pub(crate) async fn stop_all(self) {
-        join_all(self.running.values().map(|one| forwarding::flush(&one.broker().node))).await;
+    pub(crate) async fn stop_all(mut self) {
+        join_all(self.running.values().map(|one| controlled_shutdown::flush_forwarded(&one.broker().node)))
+            .await;
         let archivers = self.running.values().map(|one| &*one.broker().archiver);
         join_all(archivers.map(milena_archive_io::write_final_restore_point)).await;
+        // A leader's last responses need its followers, so no broker closes its logs before all have responded.
+        join_all(self.running.values_mut().map(Running::close_clients)).await;
         join_all(self.running.into_values().map(stop_broker)).await;
     }
 }

@@ -222,6 +222,7 @@ fn controller(brokers: i32, down: &[i32], states: &[PartitionState], least: usiz
             generation: GENERATION,
             rack: None,
             draining: false,
+            supports_handover: false,
             offline: Default::default(),
             older: Default::default(),
             lists_topics: false,

@@ -333,6 +333,7 @@ impl InFlightBatch {
             log_start_offset: response.log_start_offset,
             bytes: 0,
             leader_epoch: self.leader_epoch,
+            is_retry_safe: false,
         };
         let lost = || {
             self.error(

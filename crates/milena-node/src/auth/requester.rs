@@ -28,6 +28,8 @@ pub struct Requester {
     pub carries_records: AtomicBool,
     /// Created when this broker first forwards a batch of the connection to a leader.
     pub producer_session: OnceLock<Box<ProducerSession>>,
+    /// Created when this broker first relays an `acks=0` batch that the connection sent to a former leader.
+    pub relay_session: OnceLock<Box<ProducerSession>>,
     /// The [number](Connection::number) of the connection, if it is to a listener for Kafka clients.
     pub connection_number: Option<u64>,
     /// Set by a handler to close such a connection instead of sending the response.
@@ -54,6 +56,7 @@ impl Requester {
             spending: QuotaUsage::default(),
             held: OnceLock::new(),
             producer_session: OnceLock::new(),
+            relay_session: OnceLock::new(),
             carries_records: AtomicBool::new(false),
             permissions: CachedPermissions::default(),
         })

@@ -195,14 +195,19 @@ impl ForwardedRequest {
         self.retries_unsequenced |= self.body.acks != 0
             && BatchHeader::parse(&records).is_ok_and(|header| !replica.knows_sequence(header.producer_id));
         let epoch = replica.leader().map_or_else(|| replica.state().leader_epoch, |known| known.epoch);
-        let partition = PartitionProduceData::default()
-            .with_index(replica.index)
-            .with_records(Some(records))
-            .with_unknown_tagged_field(LEADER_EPOCH_TAG, Bytes::copy_from_slice(&epoch.to_be_bytes()));
-        let topic = TopicProduceData::default().with_topic_id(replica.topic_id);
-        self.body.topic_data.push(topic.with_partition_data(vec![partition]));
+        self.push_without_replica(replica.key(), epoch, records);
         self.batches.push((replica, len));
-        self.bytes += len + BATCH_OVERHEAD_BYTES;
+    }
+
+    /// Adds an authorized batch for the leader of `leader_epoch`. This broker needs no replica of its partition.
+    pub fn push_without_replica(&mut self, key: PartitionKey, leader_epoch: i32, records: Bytes) {
+        self.bytes += records.len() + BATCH_OVERHEAD_BYTES;
+        let partition = PartitionProduceData::default()
+            .with_index(key.partition)
+            .with_records(Some(records))
+            .with_unknown_tagged_field(LEADER_EPOCH_TAG, Bytes::copy_from_slice(&leader_epoch.to_be_bytes()));
+        let topic = TopicProduceData::default().with_topic_id(key.topic_id);
+        self.body.topic_data.push(topic.with_partition_data(vec![partition]));
     }
 
     /// Returns whether the request fills an object, so that further batches need another request.
@@ -227,7 +232,7 @@ pub struct Queued {
 
 /// What the ingress keeps of a request until the leader responds. Dropping it fails the request.
 pub struct InFlight {
-    /// The replica and the size of each batch.
+    /// The replica and the size of each batch that was added with its replica.
     pub batches: Vec<(Arc<Partition>, usize)>,
     /// The arrival time of the client's request, if it goes through the bucket.
     pub through_bucket_since: Option<Instant>,

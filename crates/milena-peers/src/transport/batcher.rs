@@ -8,7 +8,7 @@ use std::{
 
 use bytes::Bytes;
 use milena_archive::buffers;
-use milena_node::transport_state::{cache::Cache, ingress::Queued};
+use milena_node::{node::Node, transport_state::ingress::Queued};
 use milena_replicas::{ObjectRange, TransportObject};
 use tokio::{
     sync::{
@@ -42,7 +42,7 @@ impl OpenObject {
     }
 
     /// Returns the object's content, and the sections that it consists of, in order.
-    fn encode(self, cache: &Cache) -> (Bytes, Vec<Section>) {
+    fn encode(self, node: &Node) -> (Bytes, Vec<Section>) {
         let (mut content, mut parts) = (buffers::take(self.bytes as u64), Vec::new());
         for (leader, queued) in self.by_leader {
             let (start, mut requests) = (content.len(), Vec::with_capacity(queued.len()));
@@ -55,7 +55,11 @@ impl OpenObject {
             parts.push((leader, start..content.len(), requests));
         }
         content.shrink_to(buffers::capacity_for(content.len()));
-        let content = cache.recycle_later(content.into());
+        // Only a broker with a bucket runs the task that frees spare buffers.
+        let content = match node.has_bucket() {
+            true => node.transport.cache.recycle_later(content.into()),
+            false => content.into(),
+        };
         let section = |(leader, range, requests)| Section {
             leader,
             bytes: content.slice(range),
@@ -126,7 +130,8 @@ async fn linger(due: Instant, stopping: &mut watch::Receiver<bool>) {
 
 /// Forwards the admitted requests. Never returns.
 pub(crate) async fn run(peers: &Arc<Peers>) {
-    let (node, queue, cache) = (&*peers.node, &peers.node.transport.queue, &peers.node.transport.cache);
+    let node = &*peers.node;
+    let queue = &node.transport.queue;
     let Some(mut requests) = queue.receiver.lock().take() else { return };
     let mut links = Links { peers, by_leader: HashMap::new(), tasks: JoinSet::new() };
     let (mut open, mut direct) = (OpenObject::default(), OpenObject::default());
@@ -140,13 +145,13 @@ pub(crate) async fn run(peers: &Arc<Peers>) {
                 }
                 if request.route.through_bucket { open.push(request) } else { direct.push(request) }
                 if open.bytes >= queue.object_bytes() {
-                    uploads.push(std::mem::take(&mut open).encode(cache));
+                    uploads.push(std::mem::take(&mut open).encode(node));
                 }
                 if direct.bytes >= queue.object_bytes() || (direct.bytes > 0 && requests.is_empty()) {
-                    links.send(std::mem::take(&mut direct).encode(cache).1);
+                    links.send(std::mem::take(&mut direct).encode(node).1);
                 }
             }
-            () = linger(due, &mut stopping), if open.bytes > 0 => uploads.push(std::mem::take(&mut open).encode(cache)),
+            () = linger(due, &mut stopping), if open.bytes > 0 => uploads.push(std::mem::take(&mut open).encode(node)),
             Some((object, mut sections)) = uploads.next() => {
                 if let Some(object) = object {
                     set_ranges(object, &mut sections);

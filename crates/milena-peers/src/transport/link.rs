@@ -47,7 +47,11 @@ impl Section {
 
     /// Returns whether the section's leader has been replaced, and no request would overtake a producer's retry.
     fn can_be_relayed(&self) -> bool {
-        self.batches().all(|(replica, _)| replica.leader().is_some_and(|known| known.leader != self.leader))
+        // Without a replica, nothing shows that the leader was replaced, and the section would circle.
+        self.batches().next().is_some()
+            && self
+                .batches()
+                .all(|(replica, _)| replica.leader().is_some_and(|known| known.leader != self.leader))
             && !self.requests.iter().any(|(_, request)| request.follows_gap())
     }
 }

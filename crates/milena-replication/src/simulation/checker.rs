@@ -21,6 +21,7 @@ pub(crate) enum Violation {
     MemberLacks,
     Unprotected,
     WrongAcknowledged,
+    IncompleteHandover,
     Illegal,
     NeverHeals,
     FalseDispute,
@@ -45,6 +46,7 @@ impl Violation {
             Violation::FalseDispute => {
                 "a replica resigns or refuses to truncate, although no log was lost unnoticed"
             }
+            Violation::IncompleteHandover => "an election after a handover fails an append or drops a record",
             Violation::Illegal => "a partition state transition is illegal",
             Violation::NeverHeals => {
                 "after all faults have healed, there is no leader or a replica never catches up, although an ISR or \
@@ -59,6 +61,7 @@ impl Violation {
             Violation::AcknowledgedLost | Violation::WrongAcknowledged => 'L',
             Violation::ReadableLost | Violation::TwoValues | Violation::MemberLacks => 'V',
             Violation::Unprotected => 'P',
+            Violation::IncompleteHandover => 'R',
             Violation::WatermarkBack => 'H',
             Violation::TwoLeaders | Violation::EpochsDiffer | Violation::Illegal => 'X',
             Violation::NeverHeals | Violation::FalseDispute => 'O',

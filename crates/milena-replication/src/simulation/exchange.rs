@@ -31,9 +31,10 @@ impl World {
         let log = &mut node.disk.logs[partition];
         let part = &mut node.process.as_mut().unwrap().parts[partition];
         let Some(leader) = part.replica.leader_mut() else { return };
-        if all && !leader.has_enough_in_sync() {
+        if leader.remaining_pause_ms(now_ms).is_some() || (all && !leader.has_enough_in_sync()) {
             return;
         }
+        part.confirmation.take_if(|confirmation| now_ms >= confirmation.until_ms);
         let record = Record { epoch: leader.epoch(), value };
         let offset = log.log_end();
         if let Some(reference) = reference {

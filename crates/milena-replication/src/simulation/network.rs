@@ -4,6 +4,7 @@ use milena_cluster_protocol::known_states::PartitionRequest;
 use milena_controller::ChunkWrite;
 use milena_test_support::random::Random;
 
+use super::handovers::HandoverCall;
 use super::log::Record;
 use super::restore::KnownStateReport;
 use super::transport::TransportMessage;
@@ -88,6 +89,9 @@ pub(crate) enum Message {
         decided_on: usize,
         write: ChunkWrite,
     },
+    /// An operator announces planned elections to their leader.
+    HandoverRequest(HandoverCall),
+    HandoverResponse(HandoverCall),
     /// An operator requests a log's position for a recovery election in `epoch`.
     LogEndRequest {
         from: usize,
@@ -223,6 +227,8 @@ impl Network {
                 self.is_partitioned(*to, usize::try_from(fetch.replica.broker).unwrap())
             }
             Message::ReadRecords { .. }
+            | Message::HandoverRequest(_)
+            | Message::HandoverResponse(_)
             | Message::LogEndRequest { .. }
             | Message::LogEndResponse { .. }
             | Message::KnownStateRequest { .. }

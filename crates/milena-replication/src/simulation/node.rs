@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use milena_crds::partition::{Generation, Member, PartitionState};
 
+use super::handovers::{Confirmation, HandoverCall};
 use super::log::{Log, Record};
 use super::network::Message;
 use super::rules::Broken;
@@ -69,6 +70,8 @@ pub(crate) struct Process {
     pub min_in_sync: usize,
     pub patches: Vec<Patch>,
     pub next_patch: u32,
+    /// The requests that wait for commits, each with the end of its pause.
+    pub handovers: Vec<(HandoverCall, i64)>,
     /// Partitions for which the API server has an older state than this broker remembers, as after an etcd
     /// restore.
     pub older: BTreeSet<usize>,
@@ -105,6 +108,7 @@ pub(crate) struct HostedReplica {
     pub references: References<Reference>,
     /// For each follower that could not read references, the offset below which it gets records.
     pub direct_until: BTreeMap<usize, i64>,
+    pub confirmation: Option<Confirmation>,
 }
 
 /// `replica.lag.time.max.ms`.
@@ -123,6 +127,7 @@ impl HostedReplica {
             former: Vec::new(),
             references: References::default(),
             direct_until: BTreeMap::new(),
+            confirmation: None,
         }
     }
 }
@@ -193,6 +198,7 @@ impl World {
             min_in_sync: self.min_in_sync,
             patches: Vec::new(),
             next_patch: 0,
+            handovers: Vec::new(),
             older: BTreeSet::new(),
             held: BTreeSet::new(),
             ahead: vec![false; self.partitions],
@@ -216,6 +222,7 @@ impl World {
         if self.nodes[broker].process.is_none() {
             return;
         }
+        self.confirm_handovers(broker);
         let some: [(u32, Event); 5] = [
             (40, World::poll_watch),
             (60, World::fetch_all),
@@ -236,6 +243,7 @@ impl World {
     /// Runs each of a broker's periodic tasks once.
     pub(crate) fn tick_all(&mut self, broker: usize) {
         self.renew(broker);
+        self.confirm_handovers(broker);
         self.time_out_patches(broker);
         self.poll_watch(broker);
         self.finish_required_syncs(broker);

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use k8s_openapi::jiff::Timestamp;
+use milena_cluster_protocol::handovers;
 use milena_controller::lease::{LeaseSnapshot, LeaseTracker, Verdict};
 use milena_controller::{Broker, Brokers, ChunkWrite, Controller, Liveness};
 use milena_crds::partition::{Generation, Member, Offline, PartitionKey, PartitionState};
@@ -41,6 +42,8 @@ pub(crate) struct Operator {
     /// The KafkaTopic as this operator last saw it: its `min.insync.replicas`, and the replica assignment
     /// that it requests.
     topic: Option<(usize, RequestedAssignment)>,
+    /// The handover requests in flight, each with its deadline.
+    pub handovers: Vec<(handovers::Request, i64)>,
     pub paused: bool,
     /// Clock skew, in milliseconds.
     pub skew: i64,
@@ -59,6 +62,7 @@ impl Operator {
             writing: None,
             writes: 0,
             topic: None,
+            handovers: Vec::new(),
             paused: false,
             skew: 0,
         }
@@ -85,7 +89,7 @@ impl Operator {
     }
 
     /// Returns the brokers and their liveness, as this operator sees them.
-    fn brokers(&self, now: i64) -> Brokers {
+    fn brokers(&self, now: i64, supports_handover: bool) -> Brokers {
         let verdict = self.leases.evaluate(self.now(now));
         let liveness = |id: &i32| match &verdict {
             Verdict::Brokers(all) => all.get(id).copied().unwrap_or(Liveness::Dead),
@@ -103,6 +107,7 @@ impl Operator {
                     generation,
                     rack: None,
                     draining,
+                    supports_handover,
                     offline: Offline::named(lease.offline.iter().map(key).collect()),
                     older,
                     lists_topics: false,
@@ -267,7 +272,7 @@ impl World {
             }
             return;
         }
-        let brokers = operator.brokers(now);
+        let brokers = operator.brokers(now, self.profile.has_handovers);
         for (id, broker) in &brokers {
             operator.controller.apply_broker(*id, Some(broker.clone()));
         }
@@ -278,6 +283,7 @@ impl World {
         let mut plan = operator.controller.plan(Timestamp::UNIX_EPOCH);
         let (decided_on, life) = (operator.known, operator.life);
         plan.handled_annotations.iter().for_each(|response| self.clear_request(response));
+        self.request_handovers(at);
         self.request_log_ends(at);
         self.request_known_states(at);
         if let Some(text) = &plan.restored {

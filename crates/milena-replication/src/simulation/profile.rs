@@ -83,6 +83,8 @@ pub(crate) struct Profile {
     pub zones: usize,
     /// Whether broker 0 ignores the zones, as if it missed a config change. The cluster must then only keep working.
     pub is_mixed: bool,
+    /// Whether leaders are asked before planned elections. Those of the previous release are not.
+    pub has_handovers: bool,
 }
 
 impl Profile {
@@ -136,6 +138,7 @@ impl Profile {
             bucket_faults: 0,
             zones: 0,
             is_mixed: false,
+            has_handovers: false,
             writes: 2 + u32::try_from(rng.below(8)).unwrap(),
         };
         if rng.percent(30) {
@@ -162,6 +165,11 @@ impl Profile {
             self.odds.power_zone = if self.odds.restore == 0 { [0, 10, 40][rng.below(3)] } else { 0 };
         }
         self
+    }
+
+    /// Enables handovers in 4 of 5 runs without etcd restores, which can reuse a leader epoch.
+    pub(crate) fn with_handovers(self, seed: u64) -> Profile {
+        Profile { has_handovers: !seed.is_multiple_of(5) && self.odds.restore == 0, ..self }
     }
 
     /// Enables one or two etcd restores per simulation run. Disables disk loss and power loss, because

@@ -119,6 +119,7 @@ pub(crate) const BASE: Profile = Profile {
     bucket_faults: 0,
     zones: 0,
     is_mixed: false,
+    has_handovers: false,
 };
 
 const ODDS: Odds = Odds {
@@ -162,6 +163,16 @@ const PROMPT: Profile = Profile {
 
 /// Two of three replicas in sync, with frequent ISR shrinks and expansions.
 const CHANGES: Profile = Profile { in_sync: 2, misjudged: 10, late: 15, lost: 5, ..BASE };
+
+/// Frequent planned elections, and no failures.
+const HANDOVERS: Profile = Profile {
+    steps: 200,
+    replicas: 2,
+    in_sync: 2,
+    has_handovers: true,
+    odds: Odds { false_death: 0, moves: 300, ..ODDS },
+    ..PROMPT
+};
 
 /// Half of the writes go through the bucket.
 const TRANSPORT: Profile = Profile { through_bucket: 50, ..PROMPT };
@@ -355,6 +366,8 @@ pub(crate) const CASES: &[Case] = &[
         },
     )
     .staged(scenarios::power_lost_after_a_hand_over),
+    machine("pauses_appends", Rule::PausesAppends, HANDOVERS),
+    machine("awaits_commit", Rule::AwaitsCommit, HANDOVERS),
     case("checksum", Broken::Checksum, Profile { bucket_faults: 20, ..TRANSPORT }),
     machine("references_in_epoch", Rule::ReferencesInEpoch, TRANSPORT)
         .staged(scenarios::leader_returns_with_truncated_log),

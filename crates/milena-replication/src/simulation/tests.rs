@@ -67,8 +67,10 @@ fn nothing_is_lost_in_the_fixed_runs() {
     let (mut acknowledgements, mut cuts, mut troubles) = (0, 0, 0);
     let (mut rebuilt, mut fallbacks, mut repairs) = (0, 0, 0);
     let (mut put_back, mut undetected_restores, mut survived_cuts) = (0, 0, 0);
+    let mut handovers = 0;
     for seed in 0..number("MILENA_SIM_SEEDS").unwrap_or(FIXED) {
         let ended = must_hold(seed);
+        handovers += ended.handovers;
         acknowledgements += ended.acknowledgements;
         cuts += ended.cuts;
         repairs += ended.repairs;
@@ -88,6 +90,7 @@ fn nothing_is_lost_in_the_fixed_runs() {
     println!("bucket: {rebuilt} records rebuilt from references, {fallbacks} fallbacks");
     assert!(repairs > 100, "{repairs} damaged records were repaired");
     assert!(survived_cuts > 20, "only {survived_cuts} power cuts took committed records from a replica");
+    assert!(handovers > 20, "only {handovers} elections followed a handover");
     assert!(rebuilt > 1000 && fallbacks > 500);
     assert!(put_back > 100 && undetected_restores < put_back);
 }
@@ -126,15 +129,15 @@ each_matters! {
     shrink_succeeds truncate_epoch truncation_synced reads_in_epoch clean_only leader_shrinks elr_cleared elr_generation
     resumes_waiting recovery recovery_waits recovery_keeps remember restore_stopped restore_holds restore_memory
     restore_all restore_above report_freezes leaves_in_sync leaves_in_new_epoch
-    leader_ends_moves checksum references_in_epoch forgets_rejected repair_lineage
+    leader_ends_moves pauses_appends awaits_commit checksum references_in_epoch forgets_rejected repair_lineage
     followers_sync shrink_resets_synced syncs_before_shrink ignores_removing change_awaits_sync resumed_syncs
 }
 
-/// The profiles of these cases stress syncs more than the random ones do. They must hold with the rule enabled, or
-/// their violations would prove nothing.
+/// The profiles of these cases stress syncs and handovers more than the random ones do. They must hold with the rule
+/// enabled, or their violations would prove nothing.
 #[test]
-fn cases_with_zones_need_their_disabled_rule() {
-    for case in CASES.iter().filter(|case| case.profile.zones > 0) {
+fn cases_with_zones_or_handovers_need_their_disabled_rule() {
+    for case in CASES.iter().filter(|case| case.profile.zones > 0 || case.profile.has_handovers) {
         // No write goes through the bucket, so its checksums do not matter.
         let intact = Case { broken: Broken::Checksum, ..*case };
         for seed in 0..number("MILENA_SIM_SEEDS").unwrap_or(20) {

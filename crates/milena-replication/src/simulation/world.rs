@@ -47,6 +47,8 @@ pub(crate) struct World {
     pub lives: u32,
     pub profile: Profile,
     pub troubles: u32,
+    /// Number of elections that followed a confirmed handover in time.
+    pub handovers: u64,
     /// Number of times that a broker changed an outdated partition state after an etcd restore, before any
     /// operator could detect the restore.
     pub undetected_restores: u32,
@@ -127,6 +129,7 @@ impl World {
             lives: 0,
             profile,
             troubles: 0,
+            handovers: 0,
             undetected_restores: 0,
             put_back: 0,
             exposed: None,
@@ -211,6 +214,8 @@ impl World {
             Message::PutResponse { to, .. }
             | Message::LogEndResponse { to, .. }
             | Message::KnownStateResponse { to, .. } => self.operators[*to].paused,
+            Message::HandoverRequest(call) => self.nodes[call.leader].paused,
+            Message::HandoverResponse(call) => self.operators[call.operator].paused,
             _ => false,
         };
         if paused {
@@ -230,6 +235,7 @@ impl World {
                 let (newest, before) = (self.store.newest(), self.checker.before(&self.store, &self.nodes));
                 let version = self.store.put(decided_on, write.spec);
                 self.check_transitions(newest);
+                self.check_handovers(newest);
                 // The durability check normally tolerates records that are lost because an ISR member was
                 // removed (see `forgive_removal`). It must not if the run disables one of the following
                 // rules, because that loss is what the run has to detect.
@@ -240,6 +246,8 @@ impl World {
                 self.net.send(Message::PutResponse { to: from, life, id, version }, self.now, &mut self.rng);
             }
             Message::PutResponse { to, life, id, version } => self.handle_put_response(to, life, id, version),
+            Message::HandoverRequest(call) => self.handle_handover_request(call),
+            Message::HandoverResponse(call) => self.handle_handover_response(&call),
             Message::LogEndRequest { from, life, to, partition, epoch } => {
                 self.handle_log_end_request(from, life, to, partition, epoch)
             }

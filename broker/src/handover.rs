@@ -1,0 +1,76 @@
+//! Prepares leaders for planned elections (safety rule 11): pauses their appends, and waits until the earlier ones
+//! are committed. The election then neither truncates a batch nor makes a producer send a stored batch again.
+
+use std::{
+    sync::{Arc, Weak},
+    time::Duration,
+};
+
+use milena_cluster_protocol::handovers::{self, MAX_WAIT};
+use milena_crds::names;
+use milena_node::node::Node;
+use milena_replicas::Partition;
+use tokio::time::{sleep, timeout};
+use tracing::warn;
+
+/// Interval between checks for uncommitted appends.
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
+
+/// The time limits of a handover.
+#[derive(Clone, Copy)]
+pub(crate) struct Limits {
+    /// Maximum time for which the election waits for commits.
+    pub commit: Duration,
+    /// Time after which appends resume without an election.
+    pub pause: Duration,
+}
+
+impl Limits {
+    /// The limits of every handover, except that of `object-storage` topics at a shutdown.
+    pub(crate) const DEFAULT: Limits = Limits { commit: MAX_WAIT, pause: Duration::from_secs(2) };
+}
+
+/// Prepares the partitions that the controller has requested.
+pub(crate) async fn handle_request(node: &Node, request: &handovers::Request) -> handovers::Response {
+    let view = node.view();
+    let hosted = request.partitions.iter().filter_map(|(key, leader_epoch)| {
+        Some((view.hosted.partition(key.topic_id, key.partition)?.clone(), *leader_epoch))
+    });
+    prepare(hosted.collect(), Limits::DEFAULT).await;
+    handovers::Response { broker: node.id }
+}
+
+/// Pauses the replicas that lead in the given leader epochs, and waits until their appends are committed.
+pub(crate) async fn prepare(mut replicas: Vec<(Arc<Partition>, i32)>, limits: Limits) {
+    // Only coordinators write to internal topics, and their clients' retries are harmless.
+    replicas.retain(|(replica, _)| !names::is_internal(&replica.topic));
+    replicas.retain(|(replica, leader_epoch)| replica.pause_appends(*leader_epoch, limits.pause));
+    let paused = replicas.iter().map(|(replica, epoch)| (Arc::downgrade(replica), *epoch));
+    tokio::spawn(report_missing_elections(paused.collect(), limits.pause));
+    let committed = async {
+        loop {
+            replicas.retain(|(replica, _)| replica.awaits_commit());
+            if replicas.is_empty() {
+                return;
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    };
+    // A stalled follower or disk must not prevent the election.
+    if timeout(limits.commit, committed).await.is_err() {
+        warn!(
+            partitions = replicas.len(),
+            "handover timed out before all appends were committed; producers without idempotence may repeat them"
+        );
+    }
+}
+
+async fn report_missing_elections(paused: Vec<(Weak<Partition>, i32)>, pause: Duration) {
+    sleep(pause).await;
+    let still_led =
+        paused.iter().filter(|(replica, epoch)| replica.upgrade().is_some_and(|it| it.leads_in(*epoch)));
+    let partitions = still_led.count();
+    if partitions > 0 {
+        warn!(partitions, "handover timed out before another leader was elected; resuming appends");
+    }
+}

@@ -10,7 +10,7 @@ use milena_cluster_protocol::handovers::{self, MAX_WAIT};
 use milena_crds::names;
 use milena_node::node::Node;
 use milena_replicas::Partition;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tracing::warn;
 
 /// Interval between checks for uncommitted appends.
@@ -32,11 +32,17 @@ impl Limits {
 
 /// Prepares the partitions that the controller has requested.
 pub(crate) async fn handle_request(node: &Node, request: &handovers::Request) -> handovers::Response {
+    let begun = Instant::now();
     let view = node.view();
     let hosted = request.partitions.iter().filter_map(|(key, leader_epoch)| {
         Some((view.hosted.partition(key.topic_id, key.partition)?.clone(), *leader_epoch))
     });
-    prepare(hosted.collect(), Limits::DEFAULT).await;
+    let hosted: Vec<_> = hosted.collect();
+    // The request can overtake the metadata, as when a preferred election follows the end of a reassignment.
+    let knows_epochs = || hosted.iter().all(|(replica, epoch)| replica.state().leader_epoch >= *epoch);
+    node.wait_for(MAX_WAIT, |_| knows_epochs().then_some(())).await;
+    let commit = MAX_WAIT.saturating_sub(begun.elapsed());
+    prepare(hosted, Limits { commit, ..Limits::DEFAULT }).await;
     handovers::Response { broker: node.id }
 }
 
@@ -72,5 +78,32 @@ async fn report_missing_elections(paused: Vec<(Weak<Partition>, i32)>, pause: Du
     let partitions = still_led.count();
     if partitions > 0 {
         warn!(partitions, "handover timed out before another leader was elected; resuming appends");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+
+    use futures::poll;
+    use milena_replicas::testing::{ME, leads};
+    use milena_replication::Source;
+
+    use super::*;
+    use crate::testing;
+
+    #[tokio::test(start_paused = true)]
+    async fn request_that_overtakes_the_metadata_waits_for_its_leader_epoch() {
+        let folder = tempfile::tempdir().unwrap();
+        let broker = testing::broker(folder.path());
+        let partition = Arc::new(leads(4));
+        testing::host(&broker.peers, &partition);
+        let request = handovers::Request { partitions: [(partition.key(), 6)].into() };
+        let mut response = pin!(handle_request(&broker.node, &request));
+        assert!(poll!(&mut response).is_pending());
+        let state = format!("replicas=0,1 leader=0 leaderEpoch=6 partitionEpoch=8 isr={ME} elr=");
+        partition.act_on(&state.parse().unwrap(), Source::Store);
+        broker.node.announce_change();
+        assert!(poll!(&mut response).is_ready());
     }
 }

@@ -64,7 +64,8 @@ impl Partition {
         let served =
             replica.fetch_with_committed(fetch, committed, &DiskLogView(&reader), clock::steady_ms());
         self.publish(&replica, moved || served.moved);
-        if matches!(served.answer, LeaderResponse::Refused(Refusal::HigherEpoch { .. })) {
+        let is_outdated = matches!(served.answer, LeaderResponse::Refused(Refusal::HigherEpoch { .. }));
+        if is_outdated && replica.leader().is_none() {
             warn!(partition = %self.name(), epoch = fetch.leader_epoch, "a follower has a newer leader epoch; giving up leadership");
             self.end_leadership();
             drop(replica);

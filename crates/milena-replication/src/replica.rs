@@ -319,11 +319,16 @@ impl Replica {
         }
     }
 
-    /// Handles a follower's fetch. A fetch with a higher leader epoch makes this replica step down.
+    /// Handles a follower's fetch. A fetch with a higher leader epoch is refused, and makes this replica step down.
+    ///
+    /// The exception is the next epoch of a reassignment, in which the leader continues. A follower can learn of that
+    /// epoch first, and stepping down would fail appends that the log keeps (safety rule 11).
     pub(crate) fn serve_fetch(&mut self, fetch: &FollowerFetch, log: &impl LogView, now_ms: i64) -> Served {
         if let Role::Leader(leader) = &mut self.role {
             let served = leader.serve_fetch(fetch, log, now_ms);
-            if matches!(served.answer, LeaderResponse::Refused(Refusal::HigherEpoch { .. })) {
+            let continues =
+                leader.state().is_reassigning() && leader.epoch().checked_add(1) == Some(fetch.leader_epoch);
+            if matches!(served.answer, LeaderResponse::Refused(Refusal::HigherEpoch { .. })) && !continues {
                 self.saw_epoch(fetch.leader_epoch);
             }
             return served;

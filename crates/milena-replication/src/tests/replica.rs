@@ -1,5 +1,7 @@
 use super::world::*;
-use crate::{LeaderResponse, Learned, LogView, Outcome, PeerHealth, Refusal, Replica, Role, Source};
+use crate::{
+    FollowerFetch, LeaderResponse, Learned, LogView, Outcome, PeerHealth, Refusal, Replica, Role, Source,
+};
 
 fn at(leader: i32, leader_epoch: i32, partition_epoch: i32) -> milena_crds::partition::PartitionState {
     state(&format!(
@@ -35,6 +37,19 @@ fn older_state_is_rejected() {
     assert_eq!(learn(&mut replica, 0, 3, 9), Learned::Refused);
     assert_eq!(learn(&mut replica, 1, 4, 6), Learned::Refused);
     assert_eq!(learn(&mut replica, 1, 4, 7), Learned::Unchanged { moved: false });
+}
+
+#[test]
+fn leader_of_a_reassignment_waits_only_for_its_own_next_epoch() {
+    let mut replica = new();
+    let moving = at(0, 3, 5).reassign(&[0, 1]).unwrap();
+    replica.learn(&moving, Source::Cache, conditions(10));
+    for (leader_epoch, keeps_leading) in [(4, true), (5, false)] {
+        let request = FollowerFetch { leader_epoch, ..fetch(B, 10) };
+        let answer = replica.fetch_with_committed(&request, 0, &log(), 0).answer;
+        assert_eq!(answer, LeaderResponse::Refused(Refusal::HigherEpoch { current: 3 }));
+        assert_eq!(replica.leader().is_some(), keeps_leading);
+    }
 }
 
 #[test]

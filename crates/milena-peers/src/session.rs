@@ -200,6 +200,9 @@ impl Session {
             }
             PartitionRequest::Replaced(successor) => {
                 let partition = slots.by_number.remove(&number).and_then(|slot| slot.partition);
+                // A replica that a reassignment has removed names this broker, which continues in the next epoch.
+                // Stepping down would fail appends that the log keeps (safety rule 11).
+                let partition = partition.filter(|_| successor.leader != peers.node.id);
                 return Ok(partition.is_some_and(|partition| partition.step_down_for(successor)));
             }
         };
@@ -382,10 +385,11 @@ mod tests {
     use milena_net::testing::pair;
     use milena_replicas::{
         Partition,
-        testing::{leads, one_record},
+        testing::{TEST_TIMEOUT, leads, one_record},
     };
-    use milena_replication::{FollowerFetch, LeaderResponse, Source};
+    use milena_replication::{FollowerFetch, LeaderResponse, Source, Successor};
     use milena_standalone::testing::cluster;
+    use tempfile::TempDir;
 
     use super::*;
     use crate::testing;
@@ -400,6 +404,27 @@ mod tests {
     }
 
     impl Follower {
+        /// Connects to a leader of one record, and catches up. The session ends when the sender is dropped.
+        async fn connect() -> (Follower, watch::Sender<bool>, TempDir) {
+            let folder = tempfile::tempdir().unwrap();
+            let (peers, partition) =
+                (testing::peers(cluster(folder.path()), folder.path()), Arc::new(leads(4)));
+            let state = format!(
+                "replicas=0,1 leader=0 leaderEpoch=6 partitionEpoch=60 isr=0.00000001-0,{FOLLOWER} elr="
+            );
+            partition.act_on(&state.parse().unwrap(), Source::Store);
+            testing::host(&peers, &partition);
+            let (connection, served) = pair().await;
+            let hello = Hello { follower: FOLLOWER.parse().unwrap(), leader: 0 }.encode().freeze();
+            let (stop, stopped) = watch::channel(false);
+            tokio::spawn(serve(served, hello, 1, peers, stopped));
+            let mut follower = Follower { connection, frames: Frames::new(1 << 20), partition };
+            follower.frames.next(&follower.connection).await.unwrap();
+            follower.has(1).await;
+            follower.wait_for_high_watermark(1).await;
+            (follower, stop, folder)
+        }
+
         /// Reports that the follower has everything below `offset`.
         async fn has(&mut self, offset: i64) {
             let replica = FOLLOWER.parse().unwrap();
@@ -416,8 +441,12 @@ mod tests {
                 log_start: 0,
                 committed: 0,
             };
+            self.send(&request).await;
+        }
+
+        async fn send(&mut self, request: &PartitionRequest) {
             let mut requests = wire::RequestFrame::default();
-            requests.push(0, &request);
+            requests.push(0, request);
             frame::write(&self.connection, &[requests.take_frame().freeze()]).await.unwrap();
         }
 
@@ -439,26 +468,22 @@ mod tests {
     /// Consumers also read from followers, so the high watermark must not wait for the next heartbeat.
     #[tokio::test(start_paused = true)]
     async fn high_watermark_is_sent_promptly_without_new_records() {
-        let folder = tempfile::tempdir().unwrap();
-        let (peers, partition) = (testing::peers(cluster(folder.path()), folder.path()), Arc::new(leads(4)));
-        let state =
-            format!("replicas=0,1 leader=0 leaderEpoch=6 partitionEpoch=60 isr=0.00000001-0,{FOLLOWER} elr=");
-        partition.act_on(&state.parse().unwrap(), Source::Store);
-        testing::host(&peers, &partition);
-        let (connection, served) = pair().await;
-        let hello = Hello { follower: FOLLOWER.parse().unwrap(), leader: 0 }.encode().freeze();
-        let (_stop, stopped) = watch::channel(false);
-        tokio::spawn(serve(served, hello, 1, peers.clone(), stopped));
-        let mut follower =
-            Follower { connection, frames: Frames::new(1 << 20), partition: partition.clone() };
-        follower.frames.next(&follower.connection).await.unwrap();
-        follower.has(1).await;
-        follower.wait_for_high_watermark(1).await;
-        partition.write_test_batch(&one_record()).unwrap();
+        let (mut follower, _stop, _folder) = Follower::connect().await;
+        follower.partition.write_test_batch(&one_record()).unwrap();
         follower.has(2).await;
         let begun = Instant::now();
         follower.wait_for_high_watermark(2).await;
         assert!(begun.elapsed() < HEARTBEAT_INTERVAL, "{:?}", begun.elapsed());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn leader_that_is_named_as_its_own_successor_keeps_leading() {
+        let (mut follower, _stop, _folder) = Follower::connect().await;
+        follower.partition.write_test_batch(&one_record()).unwrap();
+        follower.send(&PartitionRequest::Replaced(Successor { leader: 0, epoch: 7 })).await;
+        follower.has(2).await;
+        let committed = tokio::time::timeout(TEST_TIMEOUT, follower.wait_for_high_watermark(2)).await;
+        assert!(committed.is_ok() && follower.partition.is_leader());
     }
 
     #[tokio::test(start_paused = true)]

@@ -12,7 +12,7 @@ use super::{Partition, Waiter};
 use crate::clock;
 
 impl Partition {
-    /// Defers the appends of producers for `duration`, or until the leader epoch ends. Returns false unless this
+    /// Defers the appends of producers for `duration`, or until the leadership ends. Returns false unless this
     /// broker leads in `leader_epoch`.
     pub fn pause_appends(&self, leader_epoch: i32, duration: Duration) -> bool {
         let mut replica = self.replica.lock();

@@ -257,8 +257,11 @@ impl Replica {
                 // that may still take effect (safety rule 10).
                 let former = state.leader_epoch <= self.former && is_enabled(Rule::ResumesWaiting);
                 let how = if former { Leadership::Resumed } else { Leadership::Elected };
-                Leader::new(self.me, state, how, &conditions, self.zones.clone())
-                    .map_or(Role::Idle, |leader| Role::Leader(Box::new(leader)))
+                let mut next = Leader::new(self.me, state, how, &conditions, self.zones.clone());
+                if let (Some(next), Some(previous)) = (&mut next, self.leader()) {
+                    next.inherit_pause(previous);
+                }
+                next.map_or(Role::Idle, |leader| Role::Leader(Box::new(leader)))
             }
             Some(leader) if state.replicas.contains(&self.me.broker) => {
                 let high_watermark = conditions.high_watermark.min(log_end);

@@ -13,6 +13,13 @@ impl Leader {
         self.paused_until_ms = self.paused_until_ms.max(Some(until_ms));
     }
 
+    /// Continues the pause of this broker's previous epoch, because a reassignment can end during a handover.
+    pub(crate) fn inherit_pause(&mut self, previous: &Leader) {
+        if previous.epoch().checked_add(1) == Some(self.epoch()) {
+            self.paused_until_ms = previous.paused_until_ms;
+        }
+    }
+
     /// Ends the pause.
     pub fn resume_appends(&mut self) {
         self.paused_until_ms = None;

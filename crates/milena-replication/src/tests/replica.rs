@@ -53,6 +53,17 @@ fn leader_of_a_reassignment_waits_only_for_its_own_next_epoch() {
 }
 
 #[test]
+fn pause_lasts_until_another_broker_may_have_led() {
+    let mut replica = new();
+    learn(&mut replica, 0, 3, 5);
+    replica.leader_mut().unwrap().pause_appends(2000);
+    for (leader_epoch, remaining_ms) in [(4, Some(2000)), (6, None)] {
+        learn(&mut replica, 0, leader_epoch, 10 + leader_epoch);
+        assert_eq!(replica.leader().unwrap().remaining_pause_ms(0), remaining_ms);
+    }
+}
+
+#[test]
 fn a_higher_epoch_ends_a_leadership() {
     let mut replica = new();
     learn(&mut replica, 0, 3, 5);

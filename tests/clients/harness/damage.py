@@ -12,7 +12,7 @@ def kinds(folder):
     """Returns a file of each kind in `folder`. Of numbered files, the first and the last are two kinds."""
     found = {}
     for path in sorted(path for path in folder.iterdir() if path.is_file()):
-        name = re.sub(r"\d+", "N", path.name)
+        name = re.sub(r"[0-9a-f]{32}|\d+", "N", path.name)
         found[f"last {name}" if name in found else name] = path
     return found
 

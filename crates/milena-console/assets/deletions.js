@@ -73,7 +73,7 @@ async function deleteTopic(topic) {
   const content = [
     h("p", null, "This deletes the topic and ", amount, ".", undo),
     offline > 0 && warning(`It also deletes an unknown number of records in ${many(offline, "offline partition")}.`),
-    topic === "_schemas" && warning("This topic stores the schema registry. Without it, records that use a schema cannot be decoded."),
+    topic === "_schemas" && warning("This topic stores the schema registry. Without it, records that use a schema cannot be decoded. While the registry is enabled, only milena topics delete _schemas --force deletes it."),
     readers,
     h("p", { class: "dim" }, "If a KafkaTopic in Git or in a manifest defines this topic, remove it there instead. Otherwise the next sync creates the topic again, empty."),
   ];

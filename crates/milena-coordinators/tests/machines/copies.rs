@@ -356,6 +356,8 @@ fn copied_group_gets_no_offsets_in_added_partitions() {
         here.coordinator.update_topics(2, || Arc::new(TopicList([("a".to_owned(), PARTITIONS + 1)].into())));
         here.act(|here, now_ms, effects| here.start_added_partitions("g", now_ms, effects));
         assert_eq!(here.coordinator.committed("g").count(), 1 + usize::from(is_cut_over));
+        // A failback writes back only the offsets that have a topic ID.
+        assert!(here.coordinator.committed("g").all(|(.., offset)| offset.value.topic_id.is_none()));
     }
 }
 

@@ -153,14 +153,15 @@ impl<R> Slot<R> {
         if !reads_topic || self.copied.is_some() {
             return Vec::new();
         }
-        // The timestamps of the newest commit keep an abandoned group from looking active.
+        // The timestamps of the newest commit keep an abandoned group from looking active. Its topic ID is `None` if it
+        // was copied from a mirror's source, and a failback must then not write offset 0 over the source's commits.
         let start = OffsetValue {
             offset: 0,
             leader_epoch: -1,
             metadata: String::new(),
             commit_timestamp_ms: newest.commit_timestamp_ms,
             expire_timestamp_ms: newest.expire_timestamp_ms,
-            topic_id: Some(topic.id),
+            topic_id: newest.topic_id,
             partition_count: Some(topic.partitions),
         };
         let added = (earlier_count..topic.partitions).filter(|index| !committed.contains_key(index));

@@ -87,7 +87,8 @@ impl<R> Slot<R> {
         self.has_recent_offsets = false;
         let Some(mut expired) = self.past_retention(cx.config, trusted_ms) else { return };
         if is_kept {
-            expired.retain(|(topic, partition)| self.keepable_offset(topic, *partition, cx.topics).is_none());
+            let keepable = self.keepable_offsets(cx.config, cx.topics);
+            expired.retain(|(topic, partition)| keepable(topic, *partition).is_none());
         }
         let all = expired.len() == self.offsets.iter().count() && !self.offsets.has_undecided();
         if !expired.is_empty() {

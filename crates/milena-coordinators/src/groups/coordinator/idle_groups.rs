@@ -8,7 +8,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use super::{Coordinator, Slot};
-use crate::groups::config::MAX_IDLE_GROUPS;
+use crate::groups::config::{Config, MAX_IDLE_GROUPS};
 use crate::groups::consumer::KnownTopics;
 use crate::groups::log::OffsetValue;
 use crate::groups::memory::OFFSET_BYTES;
@@ -18,8 +18,8 @@ use crate::groups::offsets::ExpiryBase;
 struct Candidate<'a> {
     group_id: &'a Arc<str>,
     last_active_ms: i64,
-    /// Whether all offsets are past their retention. Otherwise the group exists anyway, and does not count toward
-    /// [`MAX_IDLE_GROUPS`].
+    /// Whether all offsets are past their retention, and none was committed within it. Otherwise the group does not
+    /// count toward [`MAX_IDLE_GROUPS`].
     is_idle: bool,
     /// The estimated memory that expiry would free, in bytes.
     bytes: usize,
@@ -30,13 +30,15 @@ impl<R> Coordinator<R> {
     #[must_use]
     pub fn is_idle_in(&self, group_id: &str, topic: &str, now_ms: i64) -> bool {
         let Some(slot) = self.groups.get(group_id) else { return false };
-        let Some(base) = slot.expiry_base() else { return false };
-        if self.config.max_idle_bytes.is_none() || slot.group.has_members() {
+        if self.config.max_idle_bytes.is_none() || slot.group.has_members() || slot.expiry_base().is_none() {
             return false;
         }
-        let offsets = slot.offsets.of_topic(topic);
-        let expiries = offsets.map(|(_, offset)| base.expires_ms(offset, self.config.offsets_retention_ms));
-        expiries.max().is_some_and(|expires_ms| expires_ms <= self.trusted_ms(now_ms))
+        let active_ms = slot.last_commit_ms(topic).map(|commit_ms| commit_ms.max(slot.empty_since_ms()));
+        active_ms.is_some_and(|active_ms| self.is_past_retention(active_ms, self.trusted_ms(now_ms)))
+    }
+
+    fn is_past_retention(&self, active_ms: i64, trusted_ms: i64) -> bool {
+        active_ms.saturating_add(self.config.offsets_retention_ms) <= trusted_ms
     }
 
     /// Returns the groups that keep their offsets although these are past their retention.
@@ -63,42 +65,66 @@ impl<R> Coordinator<R> {
             return None;
         }
         let expired = slot.past_retention(&self.config, trusted_ms)?;
-        let topics = self.topics.as_ref();
-        let values = expired.iter().filter_map(|(topic, index)| slot.keepable_offset(topic, *index, topics));
+        let keepable = slot.keepable_offsets(&self.config, self.topics.as_ref());
+        let values = expired.iter().filter_map(|(topic, index)| keepable(topic, *index));
         let offset_bytes =
             values.map(|value| OFFSET_BYTES + value.metadata.len()).reduce(usize::saturating_add)?;
-        let is_idle = expired.len() == slot.offsets.iter().count();
-        let bytes = if is_idle { slot.bytes } else { offset_bytes };
+        let last_commit_ms = slot.last_commit_in_any_topic_ms();
+        let is_idle = expired.len() == slot.offsets.iter().count()
+            && self.is_past_retention(last_commit_ms, trusted_ms);
         Some(Candidate {
             group_id: slot.group.group_id(),
-            last_active_ms: slot.last_active_ms(),
+            last_active_ms: last_commit_ms.max(slot.had_members_ms).max(slot.empty_since_ms()),
             is_idle,
-            bytes,
+            bytes: if is_idle { slot.bytes } else { offset_bytes },
         })
     }
 }
 
 impl<R> Slot<R> {
-    /// Returns an offset that may be kept beyond the retention. That excludes offsets of topics that cannot be
-    /// restored, and offsets whose client has chosen its own retention.
-    pub(super) fn keepable_offset(
-        &self,
-        topic: &str,
-        partition: i32,
-        topics: Option<&KnownTopics>,
-    ) -> Option<&OffsetValue> {
-        let value = &self.offsets.get(topic, partition)?.value;
-        let is_purged = topics.is_some_and(|known| known.topics.is_purged(topic, value.topic_id));
-        (value.expire_timestamp_ms.is_none() && !is_purged).then_some(value)
+    /// Returns a lookup of the offsets that may be kept beyond the retention. That excludes offsets of topics that
+    /// cannot be restored or that the group has dropped, and offsets whose client has chosen its own retention.
+    pub(super) fn keepable_offsets<'a>(
+        &'a self,
+        config: &Config,
+        topics: Option<&'a KnownTopics>,
+    ) -> impl Fn(&str, i32) -> Option<&'a OffsetValue> + use<'a, R> {
+        let dropped = self.dropped_topics(config.offsets_retention_ms);
+        move |topic, partition| {
+            let value = &self.offsets.get(topic, partition)?.value;
+            let is_purged = topics.is_some_and(|known| known.topics.is_purged(topic, value.topic_id));
+            (value.expire_timestamp_ms.is_none() && !is_purged && !dropped.contains(topic)).then_some(value)
+        }
     }
 
-    /// Returns the last known wall-clock time at which the group committed or had members.
-    fn last_active_ms(&self) -> i64 {
-        let empty_since_ms = match self.expiry_base() {
+    /// Returns the topics without which the group has kept committing for a whole retention period, as consumers
+    /// that assign partitions do after a change of their code. Such offsets would count as lag forever.
+    fn dropped_topics(&self, retention_ms: i64) -> HashSet<Arc<str>> {
+        // Members may have read a quiet topic without committing, and only classic groups store when they left.
+        if self.group.has_had_members() && !matches!(self.expiry_base(), Some(ExpiryBase::Since(_))) {
+            return HashSet::new();
+        }
+        let limit_ms = self.last_commit_in_any_topic_ms().saturating_sub(retention_ms);
+        let is_dropped = |topic: &str| {
+            self.last_commit_ms(topic)
+                .is_some_and(|commit_ms| commit_ms.max(self.empty_since_ms()) <= limit_ms)
+        };
+        self.offsets.topics().filter(|topic| is_dropped(topic)).cloned().collect()
+    }
+
+    fn last_commit_ms(&self, topic: &str) -> Option<i64> {
+        self.offsets.of_topic(topic).map(|(_, offset)| offset.value.commit_timestamp_ms).max()
+    }
+
+    fn last_commit_in_any_topic_ms(&self) -> i64 {
+        self.offsets.iter().map(|(.., offset)| offset.value.commit_timestamp_ms).max().unwrap_or(0)
+    }
+
+    /// Returns the stored time at which the last member left, or 0.
+    fn empty_since_ms(&self) -> i64 {
+        match self.expiry_base() {
             Some(ExpiryBase::Since(since_ms)) => since_ms,
             Some(ExpiryBase::Commit) | None => 0,
-        };
-        let commits = self.offsets.iter().map(|(.., offset)| offset.value.commit_timestamp_ms);
-        commits.fold(self.had_members_ms.max(empty_since_ms), i64::max)
+        }
     }
 }

@@ -27,22 +27,21 @@ fn is_fault_domain(rack: &str) -> bool {
 
 /// Applies the zones and each partition's state to the replicas that broker `me` has of these topics.
 ///
-/// New leaders and new logs get a thread each, because the leader of a compacted log syncs its leader epoch to disk, and
-/// a new log may sync its topic ID. Concurrent syncs share their round trips to a cloud volume.
+/// New leaders get a thread each, because the leader of a compacted log syncs its leader epoch to disk. Concurrent
+/// syncs share their round trips to a cloud volume.
 pub(super) fn apply(me: i32, hosted: &Hosted, topics: &[Arc<Topic>], zones: &BrokerZones, from_cache: bool) {
     let source = if from_cache { Source::Memory } else { Source::Store };
     let all = topics.iter().filter_map(|topic| Some((topic, hosted.topic(topic.id)?)));
     let replicas: Vec<(&Arc<Partition>, Option<&PartitionState>)> = all
         .flat_map(|(topic, open)| open.open.iter().map(|(index, replica)| (replica, topic.partition(*index))))
         .collect();
-    let syncing = replicas.iter().filter(|(replica, state)| {
-        replica.reader().has_new_topic_id()
-            || state.is_some_and(|state| {
-                state.leader == Some(me)
-                    && (!replica.is_leader() || replica.state().leader_epoch != state.leader_epoch)
-            })
+    let new_leaders = replicas.iter().filter(|(replica, state)| {
+        state.is_some_and(|state| {
+            state.leader == Some(me)
+                && (!replica.is_leader() || replica.state().leader_epoch != state.leader_epoch)
+        })
     });
-    for_each_concurrently(&replicas, syncing.count().min(MAX_THREADS), |(replica, state)| {
+    for_each_concurrently(&replicas, new_leaders.count().min(MAX_THREADS), |(replica, state)| {
         replica.set_zones(zones);
         match state {
             Some(state) => replica.act_on(state, source),
@@ -50,7 +49,18 @@ pub(super) fn apply(me: i32, hosted: &Hosted, topics: &[Arc<Topic>], zones: &Bro
             // (safety rule 13).
             None => replica.suspend(),
         }
-        replica.sync_new_topic_id();
+    });
+    sync_new_topic_ids(replicas.iter().map(|(replica, _)| *replica));
+}
+
+/// Syncs the topic IDs of the new logs that sync their records, which depends on the applied state.
+fn sync_new_topic_ids<'a>(replicas: impl Iterator<Item = &'a Arc<Partition>>) {
+    let new: Vec<_> = replicas.filter(|replica| replica.reader().has_new_topic_id()).collect();
+    for replica in &new {
+        replica.with_log(|log| log.write_back_new_topic_id());
+    }
+    for_each_concurrently(&new, new.len().min(MAX_THREADS), |replica| {
+        replica.with_log(|log| log.sync_new_topic_id());
     });
 }
 

@@ -40,13 +40,6 @@ impl Partition {
         }
     }
 
-    /// Syncs the topic ID of a new log if this replica syncs its records. Call this after [`Partition::act_on`].
-    pub fn sync_new_topic_id(&self) {
-        if self.reader().has_new_topic_id() {
-            self.with_log(|log| log.sync_new_topic_id());
-        }
-    }
-
     /// Waits until the log has no outstanding sync, or has failed.
     pub async fn wait_for_sync(&self) {
         let waiter = Arc::<Waiter>::default();

@@ -10,6 +10,8 @@ use parking_lot::Mutex;
 
 use crate::{error::StorageError, fs};
 
+/// Number of files up to which each is synced. Syncing the file system also writes unrelated data.
+pub(crate) const FEW_FILES: usize = 16;
 /// Minimum number of items per thread of [`sync_concurrently`].
 const MIN_SYNCS_PER_THREAD: usize = 2;
 

@@ -13,7 +13,7 @@ use std::{
 use parking_lot::{Condvar, Mutex};
 
 use crate::{
-    concurrent::sync_concurrently,
+    concurrent::{FEW_FILES, sync_concurrently},
     dir::Disk,
     error::StorageError,
     log::{FlushTask, Shared},
@@ -215,6 +215,10 @@ fn sync(disk: &Arc<Disk>, logs: &[Arc<Shared>], costs: SyncCosts) {
         logs.iter().filter(|log| log.synced_end() < log.log_end_offset() || log.start_file.is_unsynced());
     let tasks: Vec<FlushTask> = unsynced.filter_map(FlushTask::of).map(FlushTask::with_journal).collect();
     let files = tasks.iter().map(FlushTask::files).sum();
+    // A new log has several small files and directories, whose separate syncs would take much longer.
+    if disk.syncfs_hides_errors && files > FEW_FILES {
+        return sync_file_system(disk, tasks);
+    }
     let method = costs.method(files, disk.journal().journaled_segments(), disk.supports_syncfs());
     let begun = Instant::now();
     match method {
@@ -263,8 +267,14 @@ fn sync_file_system(disk: &Disk, tasks: Vec<FlushTask>) {
         // other log.
         Err(error) => return disk.fail(&error.to_string()),
     }
+    let mut checks = match disk.syncfs_hides_errors {
+        true => sync_concurrently(&prepared, |(task, _)| task.check_writes()).into_iter(),
+        false => Vec::new().into_iter(),
+    };
     for (task, prepared) in prepared {
-        retry_if_out_of_resources(&task.log(), task.finish(prepared));
+        // A lost write takes precedence, because the kernel reports it only once.
+        let synced = checks.next().unwrap_or(Ok(())).and(prepared);
+        retry_if_out_of_resources(&task.log(), task.finish(synced));
     }
 }
 

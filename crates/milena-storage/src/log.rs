@@ -133,6 +133,14 @@ impl Log {
         Ok(())
     }
 
+    /// Starts the write that [`Log::sync_new_topic_id`] waits for. If many logs do this first, their syncs share one
+    /// commit of the file system.
+    pub fn write_back_new_topic_id(&self) {
+        if self.shared.has_new_topic_id.load(Ordering::Acquire) && self.config.syncs_records() {
+            metadata::start_write_back(&self.shared.dir);
+        }
+    }
+
     /// Syncs a new `partition.metadata` if the log syncs its records. Call this before the first append, because another
     /// topic could adopt records that reach the disk without their topic ID. A failure makes the log reject writes.
     pub fn sync_new_topic_id(&self) {

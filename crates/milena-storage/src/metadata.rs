@@ -58,3 +58,10 @@ pub(crate) fn write(dir: &Path, topic_id: Uuid) -> Result<(), StorageError> {
 pub(crate) fn sync(dir: &Path) -> Result<(), StorageError> {
     fs::sync_existing(&dir.join(FILE_NAME))
 }
+
+/// Starts writing the file to disk. Errors are left to [`sync`].
+pub(crate) fn start_write_back(dir: &Path) {
+    if let Ok(Some(file)) = fs::open_existing(&dir.join(FILE_NAME)) {
+        let _ = fs::start_write_back(&file, 0, 0);
+    }
+}

@@ -57,6 +57,7 @@ dispatch! {
     subvolume_id(dir: &File) -> u64;
     sync_file_system(dir: &File, path: &Path) -> io::Result<()>;
     sync_reports_write_errors(dir: &File) -> bool;
+    syncfs_hides_write_errors(dir: &File) -> bool;
     unlock_file(file: &File);
     wait_for_write_back(file: &File, position: u64, len: u64) -> io::Result<()>;
     wake_reader_at(socket: impl AsFd, bytes: usize);

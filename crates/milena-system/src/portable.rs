@@ -112,6 +112,11 @@ pub fn sync_reports_write_errors(_: &File) -> bool {
     false
 }
 
+/// Returns `false`, because [`sync_file_system`] does not use `syncfs`.
+pub fn syncfs_hides_write_errors(_: &File) -> bool {
+    false
+}
+
 /// Returns 0, because there is no portable way to tell a Btrfs subvolume or ZFS dataset from its snapshots.
 pub fn subvolume_id(_: &File) -> u64 {
     0

@@ -47,6 +47,8 @@ pub(crate) struct Disk {
     /// Whether the maximum timestamps in all batch headers are right.
     pub(crate) has_checked_timestamps: AtomicBool,
     supports_syncfs: bool,
+    /// Whether `syncfs` makes data durable, but only a sync of each file reports its lost writes.
+    pub(crate) syncfs_hides_errors: bool,
     /// When the last successful sync of the whole file system began.
     synced_at: Mutex<Option<Instant>>,
     /// Whether records were written to this directory since the counter in its `log-mark` file was last
@@ -61,6 +63,7 @@ impl Disk {
             path: path.to_path_buf(),
             journal: Journal::new(path)?,
             supports_syncfs: milena_system::sync_reports_write_errors(&root),
+            syncfs_hides_errors: milena_system::syncfs_hides_write_errors(&root),
             synced_at: Mutex::new(None),
             written: AtomicBool::new(false),
             has_checked_timestamps: AtomicBool::new(false),

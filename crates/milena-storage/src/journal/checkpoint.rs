@@ -15,7 +15,7 @@ use super::{
     planted::{Bug, is_planted},
 };
 use crate::{
-    concurrent::try_sync_concurrently,
+    concurrent::{FEW_FILES, try_sync_concurrently},
     dir::Disk,
     error::StorageError,
     fs::{self, Access, not_synced},
@@ -24,8 +24,6 @@ use crate::{
     writeback::is_unsupported,
 };
 
-/// Number of files up to which each is synced. Syncing the file system also writes unrelated data.
-pub(super) const FEW_FILES: usize = 16;
 /// Number of files that are written back at a time. More would delay the rounds behind them.
 const WRITE_BACK_WINDOW: usize = 8;
 

@@ -12,14 +12,13 @@ use milena_records::BatchHeader;
 
 use super::{
     FILE_NAMES, JournalFault, JournalReport, Limits, Token,
-    checkpoint::FEW_FILES,
     file::reset_header,
     format::{BLOCK, Entry, Header, ParsedHeader, Rounds},
     planted::{Bug, is_planted},
 };
 use crate::{
     Generation,
-    concurrent::try_sync_concurrently,
+    concurrent::{FEW_FILES, try_sync_concurrently},
     dir::{Disk, log_directories},
     error::StorageError,
     fs::{self, Access, failed},

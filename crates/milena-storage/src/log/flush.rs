@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use super::{Log, shared::Shared, start_file::StartVersion};
+use super::{LOG_START_FILE, Log, shared::Shared, start_file::StartVersion};
 use crate::{
     epochs,
     error::StorageError,
@@ -121,6 +121,22 @@ impl FlushTask {
         self.shared.write_unsynced_epochs(Durability::Process)?;
         self.shared.dir_changed.store(false, Ordering::Release);
         self.shared.dir_synced.store(true, Ordering::Release);
+        Ok(())
+    }
+
+    /// Fails if a write of records or of the log start offset was lost. Call this after a `syncfs` that hides errors.
+    pub(crate) fn check_writes(&self) -> Result<(), StorageError> {
+        if self.start.is_some() {
+            fs::sync_existing(&self.shared.dir.join(LOG_START_FILE))?;
+        }
+        for segment in self.segments() {
+            match self.sync_log(segment).and_then(|()| segment.sync_aborted()) {
+                // Retention has deleted the segment, or it is missing and its repair syncs the replacement.
+                Err(StorageError::Deleted { .. }) => {}
+                Err(error) if !error.is_failed_read() && self.shared.suspect_damage(&error) => {}
+                other => other?,
+            }
+        }
         Ok(())
     }
 

@@ -44,6 +44,11 @@ pub fn sync_reports_write_errors(dir: &File) -> bool {
     supports_syncfs(dir) && !is_overlay && is_since_5_8(&rustix::system::uname().release().to_string_lossy())
 }
 
+/// Returns whether [`sync_file_system`] uses `syncfs` on this file system, but may not report failed writes.
+pub fn syncfs_hides_write_errors(dir: &File) -> bool {
+    supports_syncfs(dir) && !sync_reports_write_errors(dir)
+}
+
 fn is_since_5_8(release: &str) -> bool {
     let mut numbers = release.split(['.', '-']).map_while(|part| part.parse::<u32>().ok());
     let (Some(major), Some(minor)) = (numbers.next(), numbers.next()) else { return false };

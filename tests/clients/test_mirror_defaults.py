@@ -80,6 +80,15 @@ def test_own_topic_configs_are_described_as_read_only_and_stay_alterable(own_bro
     assert values(admin, "orders", "milena.acks.mode") == ("durable",)
 
 
+def test_kafka_python_alters_an_own_topic_config(own_broker, admin_of):
+    """It refuses to alter keys that are described as read-only."""
+    admin = admin_of(own_broker)
+    admin.create("orders", milena_acks_mode="kafka")
+    driver = BY_NAME["kafka-python 3.0.12"].driver(own_broker.bootstrap)
+    driver.call("alter_config", topic="orders", changes={"milena.acks.mode": "durable"})
+    assert values(admin, "orders", "milena.acks.mode") == ("durable",)
+
+
 @pytest.mark.long
 def test_kafka_configs_lists_and_deletes_an_own_topic_config(own_broker, admin_of):
     admin = admin_of(own_broker)

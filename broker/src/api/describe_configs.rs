@@ -39,7 +39,6 @@ use milena_crds::{
     partition::PartitionState,
 };
 use milena_node::auth::authorization::unauthorized;
-use milena_node::node::Node;
 
 use super::{Call, broker_identity, broker_loggers, memory::ENTRY_BYTES};
 
@@ -196,7 +195,7 @@ fn describe(
             if peer_cluster::is_requested(resource) {
                 return Ok(peer_cluster::describe(call, &view.image, topic));
             }
-            Ok(topic_settings(&call.node, &topic.config, &topic.partitions))
+            Ok(topic_settings(call, &topic.config, &topic.partitions))
         }
         BROKER => {
             check_broker_name(call, name)?;
@@ -235,12 +234,16 @@ pub(crate) fn check_broker_name(call: &Call, name: &str) -> Result<(), Refusal> 
 /// Milena are listed only if they are set, except that a broker with a bucket always lists the transport.
 ///
 /// The keys that Apache Kafka lacks are marked as read-only, although clients can alter them. MirrorMaker 2 skips
-/// read-only keys. It would otherwise send them to Apache Kafka, which rejects all configs of the topic.
+/// read-only keys. It would otherwise send them to Apache Kafka, which rejects all configs of the topic. kafka-python is
+/// exempt, because it refuses to alter a read-only key.
 pub(crate) fn topic_settings(
-    node: &Node,
+    call: &Call,
     own: &Config,
     partitions: &[Option<PartitionState>],
 ) -> Vec<DescribeConfigsResourceResult> {
+    let node = &call.node;
+    let is_kafka_python =
+        call.peer().software.lock().as_ref().is_some_and(|(name, _)| name == "kafka-python");
     let broker = &*node.config();
     let layers = broker.layers.sorted();
     let min_in_sync = MinInSync::resolve(broker, own);
@@ -259,7 +262,7 @@ pub(crate) fn topic_settings(
             };
             let own = Layer { source: Source::Topic, config: own };
             let synonyms = with_defaults(configs::synonyms(setting, own, &layers), &broker.values);
-            result(setting, Some(&value), synonyms).with_read_only(setting.is_internal)
+            result(setting, Some(&value), synonyms).with_read_only(setting.is_internal && !is_kafka_python)
         })
         .collect()
 }

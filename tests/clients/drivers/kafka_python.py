@@ -273,6 +273,16 @@ def committed(group, topic, partition):
         consumer.close()
 
 
+def alter_config(topic, changes):
+    # Old releases have no admin client.
+    admin = importlib.import_module("kafka.admin")
+    client = admin.KafkaAdminClient(bootstrap_servers=BOOTSTRAP, **LOGIN)
+    try:
+        client.alter_configs([admin.ConfigResource("TOPIC", topic, changes)])
+    finally:
+        client.close()
+
+
 serve(
     {
         "hello": hello,
@@ -284,6 +294,7 @@ serve(
         "join_stuck": join_stuck,
         "commit": commit,
         "committed": committed,
+        "alter_config": alter_config,
         "flood": flood,
         "flood_stop": lambda name: FLOODS.pop(name).stop(),
         "drain": lambda name: MEMBERS[name].drain(),

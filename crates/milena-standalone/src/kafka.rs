@@ -172,8 +172,8 @@ impl OnDisk {
         }
         warn!(
             topics = topics.len(),
-            "adopting topics from their directories with default configs, because there is no Kafka \
-             metadata log (__cluster_metadata-0)"
+            "adopting topics from their directories with default configs and without ACLs, because there is no \
+             Kafka metadata log (__cluster_metadata-0)"
         );
         Ok(Adoption { topics: topics.into_values().collect(), ..Adoption::default() })
     }

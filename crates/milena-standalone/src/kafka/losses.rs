@@ -13,15 +13,25 @@ use super::quorum::{self, Quorum};
 /// Maximum number of topics that a message names.
 const MAX_NAMED_TOPICS: usize = 5;
 
-/// Describes each kind of loss in a sentence, without changing the directories. An unreadable directory or
-/// metadata log is skipped, because opening it reports the error.
+/// Describes each kind of loss in a sentence, without changing the directories. An unreadable directory is
+/// skipped, because opening it reports the error.
 #[must_use]
 pub fn find_losses(paths: &[PathBuf]) -> Vec<String> {
     let dirs: Vec<KafkaDir> =
         paths.iter().filter_map(|path| KafkaDir::inspect(path).ok().flatten()).collect();
     let log = dirs.iter().find_map(|dir| dir.metadata_log.as_deref());
-    let quorum = log.and_then(|log| quorum::read(log).ok());
+    let has_partitions = dirs.iter().any(|dir| !dir.partitions.is_empty());
     let mut losses = Vec::new();
+    let quorum = match log.map(quorum::read).transpose() {
+        Ok(quorum) => quorum,
+        Err(error) if has_partitions => {
+            losses.push(format!(
+                "Kafka's ACLs and topic configs would be dropped, because they cannot be read: {error}."
+            ));
+            None
+        }
+        Err(_) => None,
+    };
     let acls = quorum.as_ref().map_or(0, |quorum| quorum.acls.len());
     if acls > 0 {
         losses.push(format!("Kafka's {acls} ACL(s) would be dropped, so create them as KafkaUsers."));

@@ -120,6 +120,16 @@ fn everything_is_kept_until_a_config_sets_a_retention() {
 }
 
 #[test]
+fn unreadable_metadata_log_is_a_loss_if_there_are_topics() {
+    let dir = tempfile::tempdir().unwrap();
+    let paths = [dir.path().to_owned()];
+    fs::create_dir(dir.path().join("__cluster_metadata-0")).unwrap();
+    assert!(find_losses(&paths).is_empty());
+    write_partition(dir.path(), 0, [7; 16]);
+    assert!(find_losses(&paths).concat().contains("cannot be read"));
+}
+
+#[test]
 fn acls_are_a_loss_unless_they_were_deleted() {
     let acl_record = |kind, id| [&[1, kind, 0], &[id; 16][..], &[0]].concat();
     let records = [acl_record(18, 1), acl_record(18, 2), acl_record(19, 1), acl_record(19, 2)];

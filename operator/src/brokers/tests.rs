@@ -351,6 +351,18 @@ fn node_label_overrides_the_zone_of_the_pod() {
 }
 
 #[test]
+fn zone_in_the_pod_labels_of_the_spec_is_kept() {
+    let (mut brokers, _) = created_in_north();
+    brokers.apply_zone("n".to_owned(), None);
+    for (label, expected) in [("topology.kubernetes.io/zone", Some("north")), ("team", None)] {
+        let spec = serde_json::json!({ "brokers": 1, "pod": { "labels": { label: "north" } } });
+        brokers.apply_configured_zones(&serde_json::from_value(spec).unwrap());
+        assert_eq!(rack(&brokers).as_deref(), expected);
+        assert_eq!(brokers.zone_updates().is_empty(), expected.is_some());
+    }
+}
+
+#[test]
 fn override_of_the_zone_ends_with_the_pod() {
     let (mut brokers, mut lease) = created_in_north();
     lease.annotations_mut().insert(names::ZONE.to_owned(), "south".to_owned());

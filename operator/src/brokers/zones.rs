@@ -5,8 +5,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use milena_crds::cluster::KafkaClusterSpec;
+
 use super::Brokers;
 use super::lease::ParsedLease;
+use crate::api::ZONE_LABEL;
+use crate::cluster::pod_options;
 
 /// A broker whose Lease has a different zone than its node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -30,6 +34,8 @@ pub(super) struct NodeZones {
     watched: BTreeMap<String, Option<String>>,
     /// The nodes that do not exist, or that the operator may not read.
     unreadable: BTreeSet<String>,
+    /// The brokers whose zone is set in the KafkaCluster's pod labels. They do not follow their nodes.
+    configured: BTreeSet<i32>,
 }
 
 impl NodeZones {
@@ -42,9 +48,21 @@ impl NodeZones {
 }
 
 impl Brokers {
-    /// Returns the broker's node and its zone label, or None if the node has not been read.
+    /// Returns the broker's node and its zone label, or None if the node has not been read or does not apply.
     pub(super) fn zone_of(&self, broker: i32) -> Option<(&String, &Option<String>)> {
+        if self.zones.configured.contains(&broker) {
+            return None;
+        }
         self.zones.read.get_key_value(self.records.get(&broker)?.node.as_ref()?)
+    }
+
+    /// Records which brokers get their zone from the pod labels in `spec`.
+    pub(crate) fn apply_configured_zones(&mut self, spec: &KafkaClusterSpec) {
+        let has_zone = |broker: &i32| {
+            let pool = spec.pools.iter().find(|pool| pool.ids().contains(broker));
+            pod_options(spec, pool).labels.contains_key(ZONE_LABEL)
+        };
+        self.zones.configured = spec.broker_ids().into_iter().filter(has_zone).collect();
     }
 
     fn nodes(&self) -> BTreeSet<&String> {
@@ -75,7 +93,7 @@ impl Brokers {
     /// Applies a change that the Node watch has reported. `zone_of` returns the zone of a node.
     pub(crate) fn apply_watched_zones(&mut self, zone_of: impl Fn(&str) -> Option<String>) {
         self.zones.watched = self.nodes().into_iter().map(|node| (node.clone(), zone_of(node))).collect();
-        let NodeZones { read, watched, unreadable } = &mut self.zones;
+        let NodeZones { read, watched, unreadable, .. } = &mut self.zones;
         read.retain(|node, _| watched.contains_key(node));
         unreadable.clear();
     }

@@ -172,6 +172,9 @@ impl State {
         self.accepted = requested.as_ref().and_then(|cluster| cluster.accepted(self.accepted.take()));
         self.cluster = requested.as_ref().map(|cluster| Arc::new(cluster.in_effect(self.accepted.as_ref())));
         self.requested = requested;
+        if let Some(cluster) = &self.cluster {
+            self.brokers.apply_configured_zones(&cluster.spec);
+        }
         let known = &self.objects.known;
         let foreign: Vec<u32> =
             known.iter().filter(|(_, known)| self.is_foreign(known)).map(|(id, _)| *id).collect();

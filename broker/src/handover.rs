@@ -13,6 +13,9 @@ use milena_replicas::Partition;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::warn;
 
+/// Maximum time for which a former leader relays a connection's `acks=0` batches. kafka-go refreshes its metadata within
+/// 6 seconds.
+pub(crate) const MAX_RELAY_PERIOD: Duration = Duration::from_secs(7);
 /// Interval between checks for uncommitted appends.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 

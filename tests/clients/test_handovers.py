@@ -10,7 +10,7 @@ import pytest
 from harness import clients, operated, wait, wire
 from harness.broker import Broker
 from harness.ledger_clusters import Cluster, MilenaCluster
-from harness.steady_writers import assert_stored_once, pipelined, sequential, skip_if_overloaded
+from harness.steady_writers import assert_stored_once, expired_waits, pipelined, sequential
 
 pytestmark = pytest.mark.own_broker
 NOT_ENOUGH_REPLICAS_AFTER_APPEND = 20
@@ -87,7 +87,7 @@ def check_librdkafka(cluster, admin, restart_first_broker, output):
     ):
         for _ in range(3):
             change_leaders(cluster, ["payments", "clicks"], restart_first_broker)
-    skip_if_overloaded(output())
+    assert not expired_waits(output())
     assert_stored_once(lambda: values(admin, "payments"), payments)
     assert_stored_once(lambda: values(admin, "clicks"), clicks)
 
@@ -110,6 +110,25 @@ def test_acks_0_batches_are_relayed_also_after_the_half_close(cluster, admin_of,
 
 
 @pytest.mark.long
+def test_relaying_ends_for_a_client_that_ignores_the_half_close(cluster, admin_of):
+    create(cluster, ["clicks"], replicas=[0, 1])
+    sent = []
+    with wire.Connection(cluster.addresses[2]) as connection:
+
+        def is_reset():
+            try:
+                connection.send_produce("clicks", 0, wire.batch([b"%d" % len(sent)]), acks=0)
+            except ConnectionError:
+                return True
+            sent.append(b"%d" % len(sent))
+            return False
+
+        wait.until(is_reset, "the reset", every=0.05)
+    # The last batch can cross the reset.
+    assert_stored_once(lambda: values(admin_of(cluster), "clicks"), sent[:-1])
+
+
+@pytest.mark.long
 def test_librdkafka_stores_each_record_once(cluster, admin_of):
     check_librdkafka(cluster, admin_of(cluster), lambda: restart_standalone(cluster), cluster.server.output)
 
@@ -124,11 +143,11 @@ def test_librdkafka_stores_each_record_once_with_the_operator(demo, admin_of):
 @pytest.mark.parametrize("library", LIBRARIES)
 def test_library_stores_each_record_once(cluster, admin_of, library, acks):
     create(cluster, ["payments"])
-    # With acks=0, Sarama keeps writing to a stopping broker until the end, and can lose its last batch.
+    # With acks=0, Sarama keeps writing to a stopping broker until the reset, which a batch can cross.
     restart = (lambda: None) if (library[:6], acks) == ("Sarama", 0) else lambda: restart_standalone(cluster)
     with sequential(clients.BY_NAME[library], cluster.bootstrap, "payments", acks) as sent:
         change_leaders(cluster, ["payments"], restart)
-    skip_if_overloaded(cluster.server.output())
+    assert not expired_waits(cluster.server.output())
     assert_stored_once(lambda: values(admin_of(cluster), "payments"), sent)
 
 
@@ -140,7 +159,7 @@ def test_message_sets_are_relayed_without_a_replica(cluster, admin_of):
         move(cluster, ["clicks"], [1])
         moved = len(sent)
         wait.until(lambda: len(sent) > moved + 20, "more records")
-    skip_if_overloaded(cluster.server.output())
+    assert not expired_waits(cluster.server.output())
     assert_stored_once(lambda: values(admin_of(cluster), "clicks"), sent)
 
 
@@ -178,7 +197,7 @@ def test_stop_beside_acks_0_clients_fits_a_spot_node(demo, admin_of):
                 time.sleep(0.05)
     assert broker.wait(wait.PATIENCE) == 0
     took = time.monotonic() - begun
-    skip_if_overloaded(demo.output())
+    assert not expired_waits(demo.output())
     assert 7 <= took < 15
     admin = admin_of(SimpleNamespace(bootstrap=demo.cluster.addresses[1]))
     # The last batch can cross the reset.

@@ -10,7 +10,7 @@ import pytest
 
 from harness import messages, wait, wire
 from harness.broker import REPOSITORY, Broker
-from harness.steady_writers import assert_stored_once, pipelined, skip_if_overloaded
+from harness.steady_writers import assert_stored_once, expired_waits, pipelined
 
 pytestmark = pytest.mark.own_broker
 CLOUD_DISK = REPOSITORY / "tests/tools/cloud-disk/cloud-disk"
@@ -40,11 +40,8 @@ def paused_consumers(server, admin):
         yield
 
 
-@pytest.mark.parametrize("brokers", [1, 3])
-def test_every_stored_append_is_answered(start_broker, admin_of, brokers):
-    server = start_broker(arguments=["--brokers", str(brokers)])
-    admin = admin_of(server)
-    admin.call("create_topic", topic="orders", partitions=1, assignment=[list(range(brokers))])
+def stop_while_writing(server):
+    """Returns the error code and the offset of each response."""
     batch, answered = wire.batch([b"order"]), []
 
     def write():
@@ -68,7 +65,20 @@ def test_every_stored_append_is_answered(start_broker, admin_of, brokers):
         window.release()
         writer.join()
     assert server.process.wait(wait.PATIENCE) == 0
-    skip_if_overloaded(server.output())
+    return answered
+
+
+@pytest.mark.parametrize("brokers", [1, 3])
+def test_every_stored_append_is_answered(start_broker, admin_of, brokers):
+    # An overloaded machine can miss the broker's time limit, but not every time.
+    for _ in range(5):
+        server = start_broker(arguments=["--brokers", str(brokers)])
+        admin = admin_of(server)
+        admin.call("create_topic", topic="orders", partitions=1, assignment=[list(range(brokers))])
+        answered = stop_while_writing(server)
+        if not expired_waits(server.output()):
+            break
+    assert not expired_waits(server.output())
     server.start()
     assert answered == [(0, offset) for offset in range(len(answered))]
     wait.until(lambda: len(admin.read_all("orders")) == len(answered), "exactly the answered records")
@@ -113,6 +123,6 @@ def test_restarts_on_a_slow_volume_fail_no_producer_and_repeat_no_record(tmp_pat
             for _ in range(8):
                 time.sleep(2)
                 server.restart()
-        skip_if_overloaded(server.output())
+        assert not expired_waits(server.output())
         assert_stored_once(lambda: [record.value for record in admin.read_all("idempotent")], idempotent)
         assert_stored_once(lambda: [record.value for record in admin.read_all("plain")], plain)

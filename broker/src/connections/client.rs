@@ -7,6 +7,7 @@ mod closing;
 
 use std::{
     io,
+    ops::Range,
     pin::pin,
     sync::{Arc, atomic::Ordering},
     time::Duration,
@@ -62,7 +63,7 @@ struct Client {
     muted_until: Option<Instant>,
     pacer: WritePacer,
     /// Proxy to a KafkaMirror's source cluster, created by the first write to a mirrored topic.
-    relay: Option<Box<ProduceProxy>>,
+    mirror_proxy: Option<Box<ProduceProxy>>,
     /// Turns true when the broker stops, or the listener is removed.
     stop: watch::Receiver<bool>,
     /// Arrival time of the last Produce request.
@@ -71,6 +72,8 @@ struct Client {
     uses_acks_0: bool,
     /// Whether the broker has closed its side of the connection. It then serves only requests without a response.
     is_half_closed: bool,
+    /// The arrival times of the first and the last request that were relayed since a leader change.
+    relayed: Option<Range<Instant>>,
 }
 
 /// An event of the connection loop.
@@ -126,11 +129,12 @@ pub(crate) async fn serve(
         disconnect_check,
         muted_until: None,
         pacer: WritePacer::default(),
-        relay: None,
+        mirror_proxy: None,
         stop: stop.clone(),
         produced_at: None,
         uses_acks_0: false,
         is_half_closed: false,
+        relayed: None,
     };
     let mut idle_timer = LazyTimer::default();
     // Polling the stop signal takes a lock that the listener's connections share. `FuturesUnordered` polls it
@@ -183,6 +187,9 @@ pub(crate) async fn serve(
                         served = client.serve_request(frame) => served?,
                         // The client repeats a long poll, so neither the wait nor the response may delay a shutdown.
                         _ = stopped.next(), if is_long => return Ok(()),
+                    }
+                    if client.ignores_half_close() {
+                        return Box::pin(client.close(&mut reader, may)).await;
                     }
                     client.share.count(bytes).await;
                     let wait = client.requester.spending.take_wait().max(client.pacer.pause());
@@ -246,6 +253,9 @@ impl Client {
             request.pace(&mut self.pacer);
             self.produced_at = Some(request.arrived_at());
             self.uses_acks_0 |= !request.needs_response();
+            if self.is_half_closed {
+                self.track_relaying(&request);
+            }
             self.pipeline.push(request, bytes, timer, memory);
             // Send ready responses before reading the next request or yielding to other tasks.
             while self.pipeline.ready().now_or_never().is_some() {
@@ -271,16 +281,16 @@ impl Client {
         bytes: usize,
         memory: &mut Option<OwnedSemaphorePermit>,
     ) -> io::Result<()> {
-        let (broker, mut relay) = (self.broker.clone(), self.relay.take());
+        let (broker, mut proxy) = (self.broker.clone(), self.mirror_proxy.take());
         self.respond_during(async {
-            Work::Data.run(pin!(request.dispatch(&broker, &mut relay))).await;
+            Work::Data.run(pin!(request.dispatch(&broker, &mut proxy))).await;
             // Small requests are normally not counted, but thousands of forwarded requests can be pending.
             if request.is_forwarded() && memory.is_none() {
                 *memory = broker.node.limits.request(bytes).await;
             }
         })
         .await?;
-        self.relay = relay;
+        self.mirror_proxy = proxy;
         if request.is_dispatched() {
             return Ok(());
         }

@@ -8,15 +8,13 @@ use milena_replicas::Partition;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tracing::warn;
 
-use crate::handover::{self, Limits};
+use crate::handover::{self, Limits, MAX_RELAY_PERIOD};
 
 /// Maximum time to wait for leadership to move.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time for which the broker keeps redirecting clients to the new leaders. It is long enough for every active
 /// client to send a request.
 const REDIRECT_PERIOD: Duration = Duration::from_secs(1);
-/// Maximum time for which the broker relays `acks=0` batches. kafka-go refreshes its metadata within 6 seconds.
-const MAX_RELAY_PERIOD: Duration = Duration::from_secs(7);
 /// Time without a relayed batch that ends the relaying. By default, kafka-go sends a batch every second.
 const RELAY_SILENCE: Duration = Duration::from_millis(1500);
 /// Maximum time to wait for batches that are on their way through the bucket.

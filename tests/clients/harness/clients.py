@@ -90,8 +90,8 @@ class Library:
         other._drivers, other._login = {}, login
         return other
 
-    def open(self, bootstrap):
-        hello = self._hello
+    def open(self, bootstrap, **options):
+        hello = {**self._hello, **options}
         if self._login and self.settings:
             hello = {**hello, "settings": self.settings(self._login, bootstrap)}
         elif self._login:

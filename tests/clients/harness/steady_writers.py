@@ -8,8 +8,6 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
-import pytest
-
 from . import clients, wait
 from .records import Record
 
@@ -35,6 +33,8 @@ def sequential(library: clients.Library, bootstrap: str, topic: str, acks: int |
     """Sends one record at a time without idempotence. The list has the values that were reported as sent."""
     sent: list[bytes] = []
     stopped = threading.Event()
+    # The other tests give these libraries more retries and fresher metadata than their users have.
+    hello = {"defaults": True} if library.name.startswith(("Sarama", "kafka-go")) else {}
 
     def write() -> None:
         for number in itertools.count():
@@ -44,7 +44,7 @@ def sequential(library: clients.Library, bootstrap: str, topic: str, acks: int |
             if stopped.wait(0.005):
                 return
 
-    with contextlib.closing(library.open(bootstrap)) as driver, ThreadPoolExecutor() as pool:
+    with contextlib.closing(library.open(bootstrap, **hello)) as driver, ThreadPoolExecutor() as pool:
         writing = pool.submit(write)
         try:
             wait.until(lambda: sent or writing.done(), "the first record")
@@ -54,10 +54,9 @@ def sequential(library: clients.Library, bootstrap: str, topic: str, acks: int |
         writing.result()
 
 
-def skip_if_overloaded(output: str) -> None:
-    """Skips the test if the output shows that the machine was too slow for a bounded wait."""
-    if expired := [text for text in EXPIRED_WAITS if text in output]:
-        pytest.skip(f"the machine is too slow: {expired}")
+def expired_waits(output: str) -> list[str]:
+    """Returns the warnings in a broker's output that report an expired wait."""
+    return [text for text in EXPIRED_WAITS if text in output]
 
 
 def assert_stored_once(read: Callable[[], list[bytes]], sent: list[bytes]) -> None:

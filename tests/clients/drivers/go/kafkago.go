@@ -19,6 +19,7 @@ type kafkaGo struct {
 	seeds     []string
 	dialer    kafka.Dialer
 	transport *kafka.Transport
+	attempts  int
 }
 
 func openKafkaGo(request Request) (Library, error) {
@@ -28,10 +29,15 @@ func openKafkaGo(request Request) (Library, error) {
 	}
 	mechanism, err := kafkaGoMechanism(request.Login)
 	seeds := strings.Split(request.Bootstrap, ",")
+	metadataTTL, attempts := time.Second, 100
+	if request.Defaults {
+		metadataTTL, attempts = 0, 0
+	}
 	return &kafkaGo{
 		seeds:     seeds,
 		dialer:    kafka.Dialer{Timeout: 10 * time.Second, TLS: config, SASLMechanism: mechanism},
-		transport: &kafka.Transport{TLS: config, SASL: mechanism, MetadataTTL: time.Second},
+		transport: &kafka.Transport{TLS: config, SASL: mechanism, MetadataTTL: metadataTTL},
+		attempts:  attempts,
 	}, err
 }
 
@@ -65,7 +71,7 @@ func (k *kafkaGo) Code(err error) any {
 func (k *kafkaGo) Produce(request Request) (any, error) {
 	writer := &kafka.Writer{
 		Addr: kafka.TCP(k.seeds...), Transport: k.transport, Topic: request.Topic, RequiredAcks: kafka.RequireAll,
-		AllowAutoTopicCreation: true, BatchTimeout: 10 * time.Millisecond, MaxAttempts: 100,
+		AllowAutoTopicCreation: true, BatchTimeout: 10 * time.Millisecond, MaxAttempts: k.attempts,
 	}
 	defer writer.Close()
 	if acks, given := request.Acks.(float64); given {

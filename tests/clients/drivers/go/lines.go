@@ -76,6 +76,7 @@ type Request struct {
 	Metadata   string   `json:"metadata"`
 	ID         string   `json:"id"`
 	Commit     bool     `json:"commit"`
+	Defaults   bool     `json:"defaults"`
 }
 
 // Login has a client's credentials. Files are given as paths.

@@ -22,6 +22,8 @@ type saramaClient struct {
 	version       sarama.KafkaVersion
 	producers     map[string]sarama.SyncProducer
 	transactional map[string]sarama.SyncProducer
+	// defaults keeps the library's retries and metadata refresh.
+	defaults bool
 }
 
 func openSarama(request Request) (Library, error) {
@@ -31,7 +33,7 @@ func openSarama(request Request) (Library, error) {
 	}
 	config, err := request.Login.tls()
 	seeds := strings.Split(request.Bootstrap, ",")
-	return &saramaClient{seeds, request.Login, config, version, map[string]sarama.SyncProducer{}, map[string]sarama.SyncProducer{}}, err
+	return &saramaClient{seeds, request.Login, config, version, map[string]sarama.SyncProducer{}, map[string]sarama.SyncProducer{}, request.Defaults}, err
 }
 
 func (s *saramaClient) Code(err error) any {
@@ -49,12 +51,14 @@ func (s *saramaClient) Code(err error) any {
 func (s *saramaClient) config() *sarama.Config {
 	config := sarama.NewConfig()
 	config.Version = s.version
-	config.Metadata.Retry.Max = 100
-	config.Producer.Retry.Max = 100
+	if !s.defaults {
+		config.Metadata.Retry.Max = 100
+		config.Producer.Retry.Max = 100
+		config.Metadata.RefreshFrequency = 5 * time.Second
+	}
 	config.Producer.Return.Successes = true
 	config.Consumer.IsolationLevel = sarama.ReadCommitted
 	config.Consumer.Offsets.Initial = sarama.OffsetOldest
-	config.Metadata.RefreshFrequency = 5 * time.Second
 	config.Net.TLS.Enable, config.Net.TLS.Config = s.tls != nil, s.tls
 	if s.login != nil && s.login.Mechanism != "" {
 		sasl := &config.Net.SASL

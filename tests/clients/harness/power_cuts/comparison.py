@@ -27,6 +27,8 @@ class Comparison:
         self.machine = environment.machine
         self.session = session
         self.log_position = self.machine.log_size()
+        # Whether a timeout has excused repeated or lost records.
+        self.is_excused = False
 
     def run(self, tolerance: Tolerance) -> None:
         admin.wait_until_in_sync(self.session)
@@ -82,5 +84,6 @@ class Comparison:
         log = self.machine.log_since(self.log_position)
         has_timed_out = any(text in log for text in TIMEOUT_WARNINGS)
         if has_timed_out:
+            self.is_excused = True
             warnings.warn("a planned change timed out, so its repeated or lost records were tolerated", stacklevel=1)
         return has_timed_out

@@ -77,8 +77,7 @@ class Faults:
         if (status := self.broker.stop()) != 0:
             raise Violation(f"the broker exited with {status} after SIGTERM")
         self.broker.start()
-        # Several brokers stop at once, so a leader cannot commit the batches that it has stored.
-        return Tolerance.LOSS_WITH_ACKS_0 if self.machine.hardware.brokers == 1 else Tolerance.ALL
+        return Tolerance.LOSS_WITH_ACKS_0
 
     def stop_leader(self) -> Tolerance:
         leader = self.random.choice(list(self._find_leaders().values()))

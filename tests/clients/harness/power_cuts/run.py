@@ -12,6 +12,7 @@ from .comparison import Comparison
 from .faults import Fault, Faults
 from .load import Environment, Load, Worker
 from .machine import FILE_SYSTEMS, Hardware, Machine
+from .model import Violation
 
 
 @dataclass(frozen=True)
@@ -63,6 +64,7 @@ def run_rounds(scenario: Scenario, environment: Environment, random: Random) -> 
         admin.wait_until_in_sync(session)
         load = Load(environment, workers)
         faults = Faults(load, session, random)
+        excused = 0
         for number, fault in enumerate(schedule, start=1):
             print(f"round {number}: {fault.__name__}")
             comparison = Comparison(environment, session)
@@ -72,5 +74,8 @@ def run_rounds(scenario: Scenario, environment: Environment, random: Random) -> 
                 tolerance = fault(faults)
                 load.wait_for_progress()
             comparison.run(tolerance)
+            excused += comparison.is_excused
+    if excused > len(schedule) // 4:
+        raise Violation(f"{excused} of {len(schedule)} rounds timed out, which a busy machine does not explain")
     records = sum(len(one.required) for topic in environment.model.topics.values() for one in topic.partitions)
     print(f"the last comparison covered {records} records")

@@ -59,6 +59,8 @@ struct Slot<R> {
     has_recent_offsets: bool,
     /// The last wall-clock time at which this coordinator saw members in the group, or 0.
     had_members_ms: i64,
+    /// A commit time since which this coordinator has seen the group commit at least once per retention period.
+    committing_since_ms: Option<i64>,
     /// Set when a reset or a rewind removes members, until a member commits.
     fence: Option<Box<CommitFence>>,
     /// The group's estimated memory in bytes, as counted in [`Coordinator::memory_bytes`].
@@ -78,6 +80,7 @@ impl<R> Slot<R> {
             copied: None,
             has_recent_offsets: false,
             had_members_ms: 0,
+            committing_since_ms: None,
             fence: None,
             bytes: 0,
         })

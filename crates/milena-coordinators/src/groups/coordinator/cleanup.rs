@@ -85,6 +85,7 @@ impl<R> Slot<R> {
     /// Expires offsets, and deletes the group if none remain. `is_kept` marks an idle group that keeps its place.
     fn clean_up(&mut self, trusted_ms: i64, is_kept: bool, cx: &mut Context<'_, R>) {
         self.has_recent_offsets = false;
+        self.track_commits(cx.config.offsets_retention_ms, trusted_ms);
         let Some(mut expired) = self.past_retention(cx.config, trusted_ms) else { return };
         if is_kept {
             let keepable = self.keepable_offsets(cx.config, cx.topics);

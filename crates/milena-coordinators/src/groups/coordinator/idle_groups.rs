@@ -97,6 +97,13 @@ impl<R> Slot<R> {
         }
     }
 
+    /// Records at each cleanup whether the group keeps committing.
+    pub(super) fn track_commits(&mut self, retention_ms: i64, trusted_ms: i64) {
+        let last_commit_ms = self.last_commit_in_any_topic_ms();
+        let is_recent = last_commit_ms.saturating_add(retention_ms) > trusted_ms;
+        self.committing_since_ms = is_recent.then(|| self.committing_since_ms.unwrap_or(last_commit_ms));
+    }
+
     /// Returns the topics without which the group has kept committing for a whole retention period, as consumers
     /// that assign partitions do after a change of their code. Such offsets would count as lag forever.
     fn dropped_topics(&self, retention_ms: i64) -> HashSet<Arc<str>> {
@@ -105,6 +112,10 @@ impl<R> Slot<R> {
             return HashSet::new();
         }
         let limit_ms = self.last_commit_in_any_topic_ms().saturating_sub(retention_ms);
+        // A group that has just resumed has not dropped the topics in which it has yet to commit.
+        if self.committing_since_ms.is_none_or(|since_ms| since_ms > limit_ms) {
+            return HashSet::new();
+        }
         let is_dropped = |topic: &str| {
             self.last_commit_ms(topic)
                 .is_some_and(|commit_ms| commit_ms.max(self.empty_since_ms()) <= limit_ms)

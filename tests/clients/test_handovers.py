@@ -1,6 +1,7 @@
 """A planned leader change neither loses nor repeats a record, even without idempotence or with acks=0."""
 
 import contextlib
+import itertools
 import signal
 import time
 from types import SimpleNamespace
@@ -15,7 +16,9 @@ from harness.steady_writers import assert_stored_once, expired_waits, pipelined,
 pytestmark = pytest.mark.own_broker
 NOT_ENOUGH_REPLICAS_AFTER_APPEND = 20
 PLAIN = {"enable.idempotence": False}
-LIBRARIES = ["Java client 4.3", "kafka-python 3.0.12", "franz-go 1.22.3", "kafka-go 0.4.49", "Sarama 1.50.3"]
+LIBRARIES = ["Java client 4.3", "franz-go 1.22.3", "kafka-go 0.4.49", "Sarama 1.50.3"]
+# With acks=0, kafka-python reports a request as sent before it writes it, and drops it if the connection ends first.
+WRITERS = [*itertools.product(LIBRARIES, [0, "all"]), ("kafka-python 3.0.12", "all")]
 
 
 @pytest.fixture
@@ -139,8 +142,7 @@ def test_librdkafka_stores_each_record_once_with_the_operator(demo, admin_of):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("acks", [0, "all"])
-@pytest.mark.parametrize("library", LIBRARIES)
+@pytest.mark.parametrize(("library", "acks"), WRITERS)
 def test_library_stores_each_record_once(cluster, admin_of, library, acks):
     create(cluster, ["payments"])
     # With acks=0, Sarama keeps writing to a stopping broker until the reset, which a batch can cross.

@@ -31,6 +31,7 @@ use kafka_protocol::ResponseError;
 use milena_control::quotas::Quota;
 use milena_coordinators::Guard;
 use milena_coordinators_io::{Codes, Membership, join};
+use milena_crds::partition::PartitionKey;
 use milena_isolation::{WritePacer, aside};
 use milena_mirror_io::{ProduceProxy, ProxiedProduce};
 use milena_net::LazyTimer;
@@ -104,6 +105,8 @@ pub struct ProduceCall {
     proxied: Vec<ProxiedProduce>,
     /// Pending requests to leaders, each with the positions of its batches.
     forwarded: Vec<(Vec<usize>, PendingResults)>,
+    /// The partitions whose batches were relayed, each with its leader's epoch.
+    pub(crate) relayed: Vec<(PartitionKey, i32)>,
 }
 
 impl ProduceCall {
@@ -146,6 +149,7 @@ impl ProduceCall {
             throttle_time_ms: 0,
             proxied: Vec::new(),
             forwarded: Vec::new(),
+            relayed: Vec::new(),
         }
     }
 

@@ -4,10 +4,10 @@
 //! in the socket. The exception is Produce requests, which wait for their acknowledgments concurrently.
 
 mod closing;
+mod relays;
 
 use std::{
     io,
-    ops::Range,
     pin::pin,
     sync::{Arc, atomic::Ordering},
     time::Duration,
@@ -37,6 +37,7 @@ use super::{
 };
 use crate::{api, broker::Broker};
 use closing::{CLOSE_TIMEOUT, needs_no_response, unread_at_stop, write_responses};
+use relays::Relays;
 
 /// Interval between checks for a disconnected client during a slow request.
 const DISCONNECT_CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -66,14 +67,13 @@ struct Client {
     mirror_proxy: Option<Box<ProduceProxy>>,
     /// Turns true when the broker stops, or the listener is removed.
     stop: watch::Receiver<bool>,
-    /// Arrival time of the last Produce request.
-    produced_at: Option<Instant>,
+    /// Arrival time of the last Produce request, or of the connection, whose first such request may be on its way.
+    active_at: Instant,
     /// Whether the client has sent a Produce request with `acks=0`.
     uses_acks_0: bool,
     /// Whether the broker has closed its side of the connection. It then serves only requests without a response.
     is_half_closed: bool,
-    /// The arrival times of the first and the last request that were relayed since a leader change.
-    relayed: Option<Range<Instant>>,
+    relays: Relays,
 }
 
 /// An event of the connection loop.
@@ -131,10 +131,10 @@ pub(crate) async fn serve(
         pacer: WritePacer::default(),
         mirror_proxy: None,
         stop: stop.clone(),
-        produced_at: None,
+        active_at: Instant::now(),
         uses_acks_0: false,
         is_half_closed: false,
-        relayed: None,
+        relays: Relays::default(),
     };
     let mut idle_timer = LazyTimer::default();
     // Polling the stop signal takes a lock that the listener's connections share. `FuturesUnordered` polls it
@@ -188,8 +188,10 @@ pub(crate) async fn serve(
                         // The client repeats a long poll, so neither the wait nor the response may delay a shutdown.
                         _ = stopped.next(), if is_long => return Ok(()),
                     }
-                    if client.ignores_half_close() {
-                        return Box::pin(client.close(&mut reader, may)).await;
+                    // Ending a half-closed connection resets it, which would discard unread requests.
+                    if client.relays.is_overdue && !reader.is_mid_frame() && client.connection.unread()? == 0
+                    {
+                        return client.respond_to_pending().await;
                     }
                     client.share.count(bytes).await;
                     let wait = client.requester.spending.take_wait().max(client.pacer.pause());
@@ -251,11 +253,9 @@ impl Client {
             }
             self.broker.node.metrics.requests.end_stage(&mut timer, RequestStage::Log);
             request.pace(&mut self.pacer);
-            self.produced_at = Some(request.arrived_at());
+            self.active_at = request.arrived_at();
             self.uses_acks_0 |= !request.needs_response();
-            if self.is_half_closed {
-                self.track_relaying(&request);
-            }
+            self.relays.track(&request.relayed, self.active_at);
             self.pipeline.push(request, bytes, timer, memory);
             // Send ready responses before reading the next request or yielding to other tasks.
             while self.pipeline.ready().now_or_never().is_some() {

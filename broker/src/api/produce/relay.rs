@@ -96,6 +96,7 @@ impl ProduceCall {
         let results =
             self.enqueue(session, Route { leader: leader.leader, through_bucket: false }, request).await;
         self.forwarded.push((vec![position], results));
+        self.relayed.push((key, leader.epoch));
         *self.call.node.transport.relayed_at.lock() = Some(Instant::now());
         Outcome::Forwarded(key.partition)
     }

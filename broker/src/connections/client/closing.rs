@@ -16,7 +16,7 @@ use tokio::{
 };
 
 use super::Client;
-use crate::{api, connections::stopped, handover::MAX_RELAY_PERIOD};
+use crate::{api, connections::stopped};
 
 /// Time that a producer gets to close its side of a connection that the broker has ended.
 pub(super) const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -40,28 +40,11 @@ impl Client {
         Ok(())
     }
 
-    /// Records a Produce request that arrives after the half-close.
-    pub(super) fn track_relaying(&mut self, request: &api::ProduceCall) {
-        let now = request.arrived_at();
-        if request.is_forwarded() {
-            self.relayed.get_or_insert(now..now).end = now;
-        } else {
-            // kafka-go keeps the connection for its other partitions, and needs time again at the next leader change.
-            self.relayed.take_if(|relayed| now - relayed.end >= MAX_RELAY_PERIOD);
-        }
-    }
-
-    /// Returns whether the client has had its time to find the new leader. Sarama looks for it only after a failed
-    /// write, and would lose records if this broker failed.
-    pub(super) fn ignores_half_close(&self) -> bool {
-        self.relayed.as_ref().is_some_and(|relayed| relayed.end - relayed.start >= MAX_RELAY_PERIOD)
-    }
-
-    /// Closes the connection. Producers write until they see the end of the stream. They retry those
+    /// Closes the connection at shutdown. Producers write until they see the end of the stream. They retry those
     /// requests, except with `acks=0`, so these are still served.
     pub(super) async fn close(&mut self, reader: &mut FrameReader, limits: FrameLimits) -> io::Result<()> {
         let is_active = !self.pipeline.is_empty()
-            || self.produced_at.is_some_and(|time| time.elapsed() < MAX_SILENCE)
+            || self.active_at.elapsed() < MAX_SILENCE
             || reader.is_mid_frame()
             || self.connection.unread()? > 0;
         self.half_close().await?;

@@ -65,7 +65,8 @@ impl Client {
     ) -> io::Result<()> {
         loop {
             let next = reader.next(&mut self.connection, &self.broker.node.limits, limits);
-            let Some(frame) = timeout(silence, next).await?? else { return Ok(()) };
+            let Ok(read) = timeout(silence, next).await else { return Ok(()) };
+            let Some(frame) = read? else { return Ok(()) };
             let bytes = frame.bytes.len();
             if needs_no_response(&frame.bytes) {
                 self.serve_request(frame).await?;

@@ -355,7 +355,7 @@ fn zone_in_the_pod_labels_of_the_spec_is_kept() {
     let (mut brokers, _) = created_in_north();
     brokers.apply_zone("n".to_owned(), None);
     for (label, expected) in [("topology.kubernetes.io/zone", Some("north")), ("team", None)] {
-        let spec = serde_json::json!({ "brokers": 1, "pod": { "labels": { label: "north" } } });
+        let spec = serde_json::json!({ "brokers": 1, "storage": { "size": "1Gi" }, "pod": { "labels": { label: "north" } } });
         brokers.apply_configured_zones(&serde_json::from_value(spec).unwrap());
         assert_eq!(rack(&brokers).as_deref(), expected);
         assert_eq!(brokers.zone_updates().is_empty(), expected.is_some());

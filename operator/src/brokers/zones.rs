@@ -10,7 +10,6 @@ use milena_crds::cluster::KafkaClusterSpec;
 use super::Brokers;
 use super::lease::ParsedLease;
 use crate::api::ZONE_LABEL;
-use crate::cluster::pod_options;
 
 /// A broker whose Lease has a different zone than its node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -60,7 +59,8 @@ impl Brokers {
     pub(crate) fn apply_configured_zones(&mut self, spec: &KafkaClusterSpec) {
         let has_zone = |broker: &i32| {
             let pool = spec.pools.iter().find(|pool| pool.ids().contains(broker));
-            pod_options(spec, pool).labels.contains_key(ZONE_LABEL)
+            let own = pool.map(|pool| &pool.pod.labels).filter(|labels| !labels.is_empty());
+            own.unwrap_or(&spec.pod.labels).contains_key(ZONE_LABEL)
         };
         self.zones.configured = spec.broker_ids().into_iter().filter(has_zone).collect();
     }

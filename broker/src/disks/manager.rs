@@ -61,6 +61,8 @@ use super::{
 const TICK: Duration = Duration::from_secs(1);
 /// Number of [`TICK`] intervals to wait before retrying a log that failed to open.
 const RETRY_TICKS: u32 = 30;
+/// Number of replicas that add one [`TICK`] to the interval of the replica metrics, whose update visits all replicas.
+const REPLICAS_PER_METRICS_TICK: i64 = 10_000;
 /// Time from a change to the next search for orphaned logs. One search visits all kept topics, and covers many images.
 const SEARCH_DELAY: Duration = Duration::from_millis(100);
 
@@ -246,7 +248,8 @@ impl Manager {
         self.report_unserved();
         self.mark_recovered();
         self.placement.expire();
-        if std::mem::take(&mut self.metrics_stale) {
+        let metrics_ticks = 1 + self.node.metrics.replicas.get() / REPLICAS_PER_METRICS_TICK;
+        if i64::from(ticks) % metrics_ticks == 0 && std::mem::take(&mut self.metrics_stale) {
             self.node.metrics.show_replicas(self.node.id, &self.hosted);
         }
         self.housekeeping.run_due(&self.node, TICK);

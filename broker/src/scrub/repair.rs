@@ -38,7 +38,7 @@ pub(super) fn run(scrubber: &Scrubber) -> Duration {
         // Followers whose reads have failed wait for this.
         replica.announce_change();
     }
-    node.report(BrokerReport::Damage(report::problems(node).into_iter().next()));
+    node.report(BrokerReport::Damage(report::problems(damaged.iter()).into_iter().next()));
     match damaged.is_empty() {
         true => MAX_DELAY,
         false => began.elapsed().saturating_mul(RETRY_PAUSE_FACTOR).min(MAX_RETRY_PAUSE),

@@ -1,5 +1,7 @@
 //! Describes damage for conditions, `milena health` and `milena topics verify`.
 
+use std::sync::Arc;
+
 use milena_admin::{DamagedRange, ReplicaIntegrity};
 use milena_control::Problem;
 use milena_node::node::Node;
@@ -47,13 +49,13 @@ pub(crate) fn conditions(node: &Node) -> Vec<BrokerCondition> {
         reason: reason.to_string(),
         message,
     };
-    problems(node).into_iter().map(condition).collect()
+    problems(node.view().hosted.replicas()).into_iter().map(condition).collect()
 }
 
-/// Returns one problem for each state of the damage on this broker, most severe first.
-pub(super) fn problems(node: &Node) -> Vec<Problem> {
+/// Returns one problem for each state of the damage in these replicas, most severe first.
+pub(super) fn problems<'a>(replicas: impl Iterator<Item = &'a Arc<Partition>>) -> Vec<Problem> {
     let mut all = Vec::new();
-    for replica in node.view().hosted.replicas() {
+    for replica in replicas {
         all.extend(replica.damage().iter().map(|damage| (reason(damage), describe(replica, damage))));
     }
     // The names of the reasons sort by severity.

@@ -266,11 +266,12 @@ impl MetadataCache {
 
     /// Saves the history of the retention guard. Blocks on disk I/O.
     pub(crate) fn remember_history(&mut self, history: &History) {
-        let Some(record) = Record::history(&self.history, history) else { return };
+        // Also keep an equal history. The next comparison can skip only the parts that both share in memory.
+        let before = std::mem::replace(&mut self.history, history.clone());
+        let Some(record) = Record::history(&before, history) else { return };
         // A new topic needs no sync here, because its first partition state is synced to the same file.
         let only_adds = matches!(&record, Record::History { revisions, restore: None }
-            if revisions.keys().all(|id| !self.history.revisions.contains_key(id)));
-        self.history = history.clone();
+            if revisions.keys().all(|id| !before.revisions.contains_key(id)));
         let (image, missing) = (self.image.clone(), self.missing.clone());
         self.write(&image, &missing, &[record], !only_adds);
         self.update_behind_flag();

@@ -38,6 +38,10 @@ pub(crate) struct Chunks {
     totals: Totals,
     /// Under-replicated partitions.
     under_replicated: BTreeMap<PartitionKey, PartitionState>,
+    /// Number of each broker's ISR memberships in under-replicated partitions.
+    remaining_in_sync: Counts,
+    /// Number of each broker's out-of-sync replicas in under-replicated partitions, without those being added.
+    behind: Counts,
     /// Number of reassignments completed since the last call to [`Chunks::take_completed_moves`].
     arrived: usize,
 }
@@ -184,6 +188,12 @@ impl Chunks {
         }
         let Ok(key) = key.parse::<PartitionKey>() else { return };
         self.topic_replicas.entry(key.topic_id).or_default().count(&target, there);
+        if state.is_under_replicated() {
+            let in_sync: Vec<i32> = state.isr.iter().map(|member| member.broker).collect();
+            let behind: Vec<i32> = state.out_of_sync().filter(|id| !state.adding.contains(id)).collect();
+            self.remaining_in_sync.count(&in_sync, there);
+            self.behind.count(&behind, there);
+        }
         let indexes = [
             (&mut self.under_replicated, state.is_under_replicated()),
             (&mut self.reassigning, state.is_reassigning()),
@@ -247,6 +257,16 @@ impl Chunks {
     /// Returns the under-replicated partitions.
     pub(crate) fn under_replicated(&self) -> &BTreeMap<PartitionKey, PartitionState> {
         &self.under_replicated
+    }
+
+    /// Returns the number of brokers that are in the ISR of an under-replicated partition.
+    pub(crate) fn remaining_in_sync_brokers(&self) -> usize {
+        self.remaining_in_sync.0.len()
+    }
+
+    /// Returns whether a broker is out of sync in an under-replicated partition to which it is not being added.
+    pub(crate) fn is_behind(&self, broker: i32) -> bool {
+        self.behind.0.contains_key(&broker)
     }
 
     /// Returns the brokers that host a replica, including replicas that are being removed.

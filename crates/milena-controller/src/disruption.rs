@@ -124,19 +124,23 @@ impl Controller {
     /// Returns the brokers that may be evicted. Only under-replicated partitions are checked, because fully
     /// replicated partitions tolerate any single eviction.
     pub(crate) fn find_evictable(&self) -> Evictable {
-        let (mut needed, mut behind) = (BTreeSet::new(), BTreeSet::new());
-        for (key, state) in self.inputs.chunks.under_replicated() {
+        let chunks = &self.inputs.chunks;
+        let mut needed = BTreeSet::new();
+        for (key, state) in chunks.under_replicated() {
             for member in &state.isr {
                 if !needed.contains(&member.broker) && self.need(member.broker, *key, state).is_some() {
                     needed.insert(member.broker);
                 }
             }
-            behind.extend(state.out_of_sync().filter(|id| !state.adding.contains(id)));
+            // Every plan runs this, and all partitions can be under-replicated while a broker is down.
+            if needed.len() == chunks.remaining_in_sync_brokers() {
+                break;
+            }
         }
         match needed.is_empty() {
             true => Evictable::Any,
-            false if needed.is_disjoint(&behind) => Evictable::Unready,
-            false => Evictable::None,
+            false if needed.iter().any(|id| chunks.is_behind(*id)) => Evictable::None,
+            false => Evictable::Unready,
         }
     }
 }

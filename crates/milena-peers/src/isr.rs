@@ -114,7 +114,8 @@ fn sick(image: &ClusterImage) -> impl Iterator<Item = &i32> {
 }
 
 /// The followers of the partitions that this broker leads. Each follower is stored with one of its partitions.
-/// All replicas are visited again only if a follower leaves that partition or its ISR, or the partition's leader changes.
+/// If it leaves that partition or its ISR, or the partition is no longer led here, the search for another one stops at
+/// the first match.
 #[derive(Default)]
 struct Followers {
     /// The live brokers that should be fetching from this broker.
@@ -131,38 +132,53 @@ struct Followers {
 impl Followers {
     /// Applies the changes since the previous call.
     fn refresh(&mut self, view: &View, me: i32) {
-        if !self.is_valid(view) {
-            *self = Followers::default();
+        for partition in self.scanner.take(&view.hosted) {
+            self.add(&partition, me);
         }
-        for partition in self.scanner.take(&view.hosted).iter().filter(|replica| replica.is_leader()) {
-            let state = partition.state();
-            let key = partition.key();
-            if partition.may_be_ingress() {
-                self.with_ingress.get_or_insert(key);
+        let assigned: Vec<i32> = self.assigned.keys().copied().collect();
+        let in_sync: Vec<i32> = self.in_sync.keys().copied().collect();
+        let had_ingress = self.with_ingress.is_some();
+        self.remove_outdated(view);
+        for partition in view.hosted.replicas() {
+            let is_complete = assigned.iter().all(|id| self.assigned.contains_key(id))
+                && in_sync.iter().all(|id| self.in_sync.contains_key(id))
+                && (!had_ingress || self.with_ingress.is_some());
+            if is_complete {
+                break;
             }
-            for id in state.replicas.iter().copied().filter(|id| *id != me) {
-                self.assigned.entry(id).or_insert(key);
-                if state.in_isr(id).is_some() {
-                    self.in_sync.entry(id).or_insert(key);
-                }
-            }
+            self.add(partition, me);
         }
         let assigned = self.assigned.keys().copied();
         self.expected = assigned.filter(|id| view.image.live_broker(*id).is_some()).collect();
     }
 
-    /// Returns whether each stored partition is still led here, and still has its follower or ingress.
-    fn is_valid(&self, view: &View) -> bool {
+    /// Stores a partition that is led here for each of its followers that has none.
+    fn add(&mut self, partition: &Partition, me: i32) {
+        if !partition.is_leader() {
+            return;
+        }
+        let state = partition.state();
+        let key = partition.key();
+        if partition.may_be_ingress() {
+            self.with_ingress.get_or_insert(key);
+        }
+        for id in state.replicas.iter().copied().filter(|id| *id != me) {
+            self.assigned.entry(id).or_insert(key);
+            if state.in_isr(id).is_some() {
+                self.in_sync.entry(id).or_insert(key);
+            }
+        }
+    }
+
+    /// Removes the partitions that are no longer led here, or have lost their follower or ingress.
+    fn remove_outdated(&mut self, view: &View) {
         let led = |key: &PartitionKey| {
             view.hosted.partition(key.topic_id, key.partition).filter(|replica| replica.is_leader())
         };
         let state = |key: &PartitionKey| led(key).map(|replica| replica.state());
-        self.assigned.iter().all(|(id, key)| state(key).is_some_and(|state| state.replicas.contains(id)))
-            && self
-                .in_sync
-                .iter()
-                .all(|(id, key)| state(key).is_some_and(|state| state.in_isr(*id).is_some()))
-            && self.with_ingress.iter().all(|key| led(key).is_some_and(|replica| replica.may_be_ingress()))
+        self.assigned.retain(|id, key| state(key).is_some_and(|state| state.replicas.contains(id)));
+        self.in_sync.retain(|id, key| state(key).is_some_and(|state| state.in_isr(*id).is_some()));
+        self.with_ingress.take_if(|key| !led(key).is_some_and(|replica| replica.may_be_ingress()));
     }
 
     fn has_silent_ingress(&self, health: &Health) -> bool {
@@ -366,6 +382,25 @@ mod tests {
         }
         partition.suspend();
         followers.refresh(&view, 0);
+        assert!(followers.assigned.is_empty());
+    }
+
+    #[test]
+    fn follower_is_kept_until_its_last_partition_is_deleted() {
+        let mut view = View::default();
+        for id in 1..=3 {
+            let mut partition = leads(4);
+            partition.topic_id = uuid::Uuid::from_u128(id);
+            let topic_id = partition.topic_id;
+            let open = [(0, Arc::new(partition))].into();
+            view.hosted.put(topic_id, Arc::new(HostedTopic { open, ..HostedTopic::default() }));
+        }
+        let mut followers = Followers::default();
+        followers.refresh(&view, 0);
+        for _ in 1..=3 {
+            assert!(view.hosted.remove(followers.assigned[&1].topic_id).is_some());
+            followers.refresh(&view, 0);
+        }
         assert!(followers.assigned.is_empty());
     }
 

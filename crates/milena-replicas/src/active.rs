@@ -175,6 +175,7 @@ mod tests {
         fetch(&partition, 1, 2);
         assert_eq!(visits(&hosted), [1, 1, 1]);
         let change = partition.propose(i64::MAX, |_| PeerHealth::Well).unwrap();
+        assert_eq!(visits(&hosted), [1, 0, 0], "thousands of changes can wait for the control plane");
         partition.answered(&change, Outcome::Succeeded);
         assert_eq!(visits(&hosted), [1, 0, 0]);
     }

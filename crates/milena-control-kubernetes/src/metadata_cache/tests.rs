@@ -437,3 +437,16 @@ fn cutover_stays_known_without_the_annotations() {
     let reclaimed = topic(1, "a", &[Some(state(1, 1).with_mirror(Some("new".into())).unwrap())]);
     assert_eq!(open(&dir).remember(&image(&[reclaimed])).topic("a").unwrap().origin, None);
 }
+
+/// A restarted broker builds the same history again. Each image would otherwise compare it topic by topic.
+#[test]
+fn equal_history_is_shared_with_the_cache() {
+    let dir = TempDir::new().unwrap();
+    let mut memory = open(&dir);
+    for _ in 0..2 {
+        let mut history = History::default();
+        history.revisions.insert(Uuid::from_u128(1), Arc::default());
+        memory.remember_history(&history);
+        assert!(memory.history().revisions.ptr_eq(&history.revisions));
+    }
+}

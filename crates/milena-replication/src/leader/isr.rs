@@ -239,11 +239,11 @@ impl Leader {
 
     /// Returns whether the caller must keep calling [`Leader::propose`] periodically: a change needs a retry
     /// or waits for a sync, an ISR member is lagging, a follower may join, the ELR can be cleared, or a
-    /// reassignment can complete. Idle partitions need no checks.
+    /// reassignment can complete. Idle partitions need no checks, not even while their change waits to be stored.
     pub fn needs_isr_check(&self) -> bool {
         self.pending.as_ref().map_or(self.sync.is_required_next, |pending| !pending.sent)
             || self.others().any(|member| self.position(*member).is_none_or(|end| end < self.log_end))
-            || self.state.replicas.iter().any(|id| self.may_join(*id).is_some())
+            || (self.pending.is_none() && self.state.replicas.iter().any(|id| self.may_join(*id).is_some()))
             || (!self.state.elr.is_empty() && self.has_enough_in_sync())
             || (self.pending.is_none() && self.state.is_target_in_sync())
     }

@@ -168,7 +168,7 @@ spec:
                     maxProperties: 0
                     x-kubernetes-preserve-unknown-fields: true
                   auto.leader.rebalance.enable:
-                    description: 'Return leadership to each partition''s preferred replica once it is in sync again. Default: true.'
+                    description: 'Return leadership to each partition''s preferred replica once it is in sync again, and at the end of a reassignment. Default: true.'
                     enum:
                     - false
                     - 'false'
@@ -773,7 +773,7 @@ spec:
                     maxLength: 32767
                     type: string
                   leader.imbalance.check.interval.seconds:
-                    description: 'Interval between leadership checks for auto.leader.rebalance.enable. Default: 300.'
+                    description: 'Interval between leadership checks for auto.leader.rebalance.enable. The election at the end of a reassignment does not wait for it. Default: 300.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
@@ -5221,6 +5221,12 @@ spec:
                   reassigningPartitions. A few move at a time.
                 format: int32
                 type: integer
+              returningBrokers:
+                description: Ids of the drained brokers that restore the partitions' spread over the zones when their drain ends.
+                items:
+                  format: int32
+                  type: integer
+                type: array
               schemaRegistryUrl:
                 description: The value for the clients' schema.registry.url, if spec.schemaRegistry is set.
                 type: string

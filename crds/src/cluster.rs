@@ -379,6 +379,9 @@ pub struct KafkaClusterStatus {
     /// onto a new broker automatically and then adds it here.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub settled_brokers: Option<Vec<i32>>,
+    /// Ids of the drained brokers that restore the partitions' spread over the zones when their drain ends.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub returning_brokers: Vec<i32>,
     /// The broker whose disks are being replaced.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replacing: Option<Replacing>,

@@ -91,6 +91,25 @@ def is_idle_load_linear(cluster):
     return max(load["requests"], load["watch events"]) < 2 * cluster.size * load["seconds"]
 
 
+@pytest.mark.long
+def test_only_broker_of_a_zone_returns_from_a_drain_and_leads_at_once(tmp_path):
+    with large_cluster.running(tmp_path, 5) as cluster:
+        cluster.change("kc/demo", config={"leader.imbalance.check.interval.seconds": 86400})
+        cluster.topics.create(TOPICS[:4], 10)
+        cluster.wait_for_moves(range(5))
+        with cluster.checked_traffic(TOPICS[0]):
+            cluster.kubectl("annotate", "mkc/demo", "milena.dev/empty-brokers=2")
+            cluster.wait_for_moves([0, 1, 3, 4])
+            assert cluster.get("kc/demo")["status"]["returningBrokers"] == [2]
+            cluster.stop("operator")
+            cluster.run_operator()
+            cluster.kubectl("annotate", "mkc/demo", "milena.dev/empty-brokers-")
+            cluster.wait_for_moves(range(5))
+            assert_spread(cluster, range(5))
+            wait.until(lambda: cluster.topics.leader_counts() == dict.fromkeys(range(5), 8), "the leaders", every=0.5)
+        wait.until(lambda: "returningBrokers" not in cluster.get("kc/demo")["status"], "the status", every=0.5)
+
+
 def test_scale_out_spreads_every_topic(tmp_path):
     with large_cluster.running(tmp_path, 9) as cluster:
         cluster.topics.create(TOPICS, 9)

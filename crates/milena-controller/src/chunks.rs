@@ -42,6 +42,8 @@ pub(crate) struct Chunks {
     remaining_in_sync: Counts,
     /// Number of each broker's out-of-sync replicas in under-replicated partitions, without those being added.
     behind: Counts,
+    /// Partitions whose preferred leader has not led since their last move ended.
+    awaiting_leader: BTreeSet<PartitionKey>,
     /// Number of reassignments completed since the last call to [`Chunks::take_completed_moves`].
     arrived: usize,
 }
@@ -128,6 +130,7 @@ impl Chunks {
                 continue;
             }
             self.count(key, text, false);
+            self.update_awaiting_leader(key, text, after);
             self.arrived += usize::from(moves(text) && after.is_some_and(|after| !moves(after)));
             changed.extend(topic_of(key));
         }
@@ -162,6 +165,27 @@ impl Chunks {
             self.objects.insert(chunk, new);
         }
         changed
+    }
+
+    /// Updates [`Self::awaiting_leader`] for a partition that has changed or was removed. A move that only changes
+    /// the order of the replicas ends at once.
+    fn update_awaiting_leader(&mut self, key: &str, before: &str, after: Option<&String>) {
+        let Ok(key) = key.parse::<PartitionKey>() else { return };
+        let after = after.and_then(|text| text.parse::<PartitionState>().ok());
+        match after {
+            Some(after) if !after.is_reassigning() && after.leader.as_ref() != after.replicas.first() => {
+                let is_reordered = |before: PartitionState| before.replicas.first() != after.replicas.first();
+                if moves(before) || before.parse().is_ok_and(is_reordered) {
+                    self.awaiting_leader.insert(key);
+                }
+            }
+            _ => _ = self.awaiting_leader.remove(&key),
+        }
+    }
+
+    /// Returns the partitions whose preferred leader has not led since their last move ended.
+    pub(crate) fn awaiting_leader(&self) -> &BTreeSet<PartitionKey> {
+        &self.awaiting_leader
     }
 
     fn count(&mut self, key: &str, text: &str, there: bool) {

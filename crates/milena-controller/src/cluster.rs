@@ -43,6 +43,8 @@ pub struct Cluster {
     /// Brokers that do not count as new, because the automatic rebalancing after a scale-up has already been
     /// done for them. Read from the KafkaCluster's status, and `None` before that status is first written.
     pub settled: Option<BTreeSet<i32>>,
+    /// The drained brokers that restore the spread over the zones when they join again. Read from the status.
+    pub returning: BTreeSet<i32>,
     /// Whether the cluster is paused. No reassignment starts, and no soft-deleted or missing topic expires.
     pub paused: bool,
     /// The configuration of load-based balancing.
@@ -76,6 +78,11 @@ impl Cluster {
     /// Returns whether a broker is being drained or removed.
     pub(crate) fn is_leaving(&self, broker: i32) -> bool {
         !self.wants(broker) || self.leaving.contains(&broker)
+    }
+
+    /// Returns whether the status says that a broker has received its share of the partitions.
+    pub(crate) fn is_settled(&self, broker: i32) -> bool {
+        self.settled.as_ref().is_none_or(|settled| settled.contains(&broker))
     }
 
     /// Returns the brokers that should host partitions.
@@ -113,6 +120,7 @@ impl From<&KafkaCluster> for Cluster {
             brokers: object.spec.brokers,
             pooled: object.spec.broker_ids().split_off(&object.spec.brokers),
             settled: settled.map(|ids| ids.iter().copied().collect()),
+            returning: object.status.iter().flat_map(|status| &status.returning_brokers).copied().collect(),
             restored: DeclaredRestore::of(object.metadata.annotations.as_ref()),
             paused: paused::is_set(object.metadata.annotations.as_ref()),
             has_bucket: object.spec.object_storage.is_some(),

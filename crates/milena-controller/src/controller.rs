@@ -117,6 +117,9 @@ pub(crate) struct Planner {
     pub(crate) mirrored: Mirrored,
     /// The schedule of preferred leader elections.
     pub(crate) rebalance: Rebalance,
+    /// The brokers that automatic preferred leader elections skipped in the last plan, with their entries of
+    /// [`Inputs::available_from`].
+    pub(crate) skipped_brokers: BTreeMap<i32, Timestamp>,
     pub(crate) placer: Placer,
     /// Topic ids whose deletion has yet to be recorded in the KafkaPartitions objects.
     pub(crate) pending_deletions: BTreeSet<Uuid>,
@@ -245,7 +248,8 @@ impl Controller {
     }
 
     /// Sets when each broker's pod has been ready for `spec.minReadySeconds`. Until then, a load balancer may not
-    /// have registered the pod, so periodic preferred leader elections skip the broker. No other election does.
+    /// have registered the pod, so automatic preferred leader elections skip the broker. While they are enabled, it
+    /// is also the last choice to replace a leader that a reassignment removes.
     pub fn set_available_from(&mut self, times: BTreeMap<i32, Timestamp>) {
         self.inputs.available_from = times;
     }

@@ -1,5 +1,7 @@
 //! Leader election for one partition (safety rules 2, 7 and 8).
 
+use std::collections::BTreeSet;
+
 use milena_crds::elections::ElectionType;
 use milena_crds::partition::{Generation, Member, PartitionKey, PartitionState};
 
@@ -44,21 +46,27 @@ pub(crate) struct Election<'a> {
 }
 
 impl Election<'_> {
-    /// Returns the next state and the reason for it, or `None` if no change is needed or possible.
+    /// Returns the next state and the reason for it, or `None` if no change is needed or possible. The
+    /// `skipped` brokers are the last choice to replace a leader that a reassignment removes.
     #[must_use]
-    pub(crate) fn decide(&self) -> Option<(PartitionState, ElectionReason)> {
+    pub(crate) fn decide(&self, skipped: &BTreeSet<i32>) -> Option<(PartitionState, ElectionReason)> {
         let Some(leader) = self.state.leader else { return self.successor() };
         let member = self.state.isr.iter().find(|member| member.broker == leader)?;
         match self.brokers.get(&leader) {
             Some(broker) if broker.liveness == Liveness::Unknown => None,
-            Some(broker) if self.fits(broker, member) => self.keep(leader, broker),
+            Some(broker) if self.fits(broker, member) => self.keep(leader, broker, skipped),
             _ => self.successor(),
         }
     }
 
     /// Decides the election for a partition whose leader is healthy. Nothing changes unless the leader has
     /// restarted, or is handing over leadership and another replica can lead.
-    fn keep(&self, leader: i32, broker: &Broker) -> Option<(PartitionState, ElectionReason)> {
+    fn keep(
+        &self,
+        leader: i32,
+        broker: &Broker,
+        skipped: &BTreeSet<i32>,
+    ) -> Option<(PartitionState, ElectionReason)> {
         if broker.draining
             && let Some(other) = self.find(&self.state.isr, |other| !other.draining)
         {
@@ -68,7 +76,8 @@ impl Election<'_> {
         // sync. The new leader completes the reassignment.
         if self.state.removing.contains(&leader) && self.state.is_target_in_sync() {
             let stays = |member: &&Member| !self.state.removing.contains(&member.broker);
-            let staying: Vec<Member> = self.state.isr.iter().filter(stays).copied().collect();
+            let mut staying: Vec<Member> = self.state.isr.iter().filter(stays).copied().collect();
+            staying.sort_by_key(|member| skipped.contains(&member.broker));
             if let Some(other) = self.find(&staying, |other| !other.draining) {
                 return self.elect(other, ElectionReason::Elected);
             }

@@ -2,7 +2,7 @@
 //! broker. Each request is attempted once. An unclean election stays pending until the logs have been compared.
 
 use std::cell::Cell;
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 
 use milena_crds::elections::{ElectionRequest, ElectionType, parse};
 use milena_crds::partition::{PartitionKey, PartitionState};
@@ -38,10 +38,12 @@ pub(crate) struct ElectionRequests {
     /// Name and topic id of each KafkaTopic with an election annotation, and the parse error if it is
     /// invalid.
     topics: Vec<(String, Uuid, Option<String>)>,
-    /// Number of automatic preferred leader elections that this call to [`Controller::plan`] may still run.
+    /// Number of periodic preferred leader elections that this call to [`Controller::plan`] may still run.
     preferred_elections_left: Cell<usize>,
     /// The brokers that automatic preferred leader elections skip.
-    skipped_brokers: HashSet<i32>,
+    pub(crate) skipped_brokers: BTreeSet<i32>,
+    /// Whether a partition's preferred leader is elected when its move has ended.
+    pub(crate) elects_after_moves: bool,
 }
 
 impl ElectionRequests {
@@ -57,19 +59,24 @@ impl ElectionRequests {
     }
 
     /// Runs a requested or automatic preferred leader election. Returns the new partition state and the reason,
-    /// or `None` if no election is possible. `has_begun` is whether an earlier plan has begun its handover.
+    /// or `None` if no election is possible. `has_begun` is whether an earlier plan has begun its handover, and
+    /// `has_moved` whether the partition's preferred leader has yet to lead after a move.
     pub(crate) fn elect_preferred(
         &self,
         ballot: &Election<'_>,
         has_begun: bool,
+        has_moved: bool,
     ) -> Option<(PartitionState, ElectionReason)> {
         if has_begun || self.current_kind(ballot) == Some(ElectionType::Preferred) {
             return ballot.hold(ElectionType::Preferred);
         }
-        let left = self.preferred_elections_left.get().checked_sub(1)?;
         if self.skipped_brokers.contains(ballot.state.replicas.first()?) {
             return None;
         }
+        if has_moved && self.elects_after_moves {
+            return ballot.hold(ElectionType::Preferred);
+        }
+        let left = self.preferred_elections_left.get().checked_sub(1)?;
         let held = ballot.hold(ElectionType::Preferred)?;
         self.preferred_elections_left.set(left);
         Some(held)
@@ -86,9 +93,8 @@ impl ElectionRequests {
         self.preferred_elections_left.get() == 0
     }
 
-    /// Enables automatic preferred leader elections for this call to [`Controller::plan`], except to `skipped_brokers`.
-    pub(crate) fn enable_preferred_elections(&mut self, skipped_brokers: HashSet<i32>) {
-        self.skipped_brokers = skipped_brokers;
+    /// Enables a periodic round of preferred leader elections for this call to [`Controller::plan`].
+    pub(crate) fn enable_preferred_elections(&mut self) {
         self.preferred_elections_left.set(MAX_ELECTIONS);
     }
 }

@@ -1,4 +1,5 @@
-//! All state that placement keeps between plans. None of it is persisted, except the settled brokers.
+//! All state that placement keeps between plans. None of it is persisted, except the settled and the
+//! returning brokers.
 
 use std::collections::BTreeMap;
 

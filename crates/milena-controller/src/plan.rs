@@ -181,6 +181,9 @@ pub struct Summary {
     /// Brokers that have received their share of partitions after joining the cluster. The caller must save
     /// them in the KafkaCluster's status.
     pub settled: BTreeSet<i32>,
+    /// Drained brokers that restore the spread over the zones when they join again. The caller saves them in the
+    /// KafkaCluster's status.
+    pub returning: BTreeSet<i32>,
     /// Number of partitions that have no leader because their state is still being recovered after an etcd
     /// restore.
     pub held: usize,
@@ -299,6 +302,7 @@ impl Controller {
             too_wide_topics: names(&reassignments.blockers.too_wide),
             paused_topics: names(&reassignments.blockers.paused),
             settled: reassignments.settled.clone(),
+            returning: reassignments.returning.clone(),
             deleted: self.inputs.chunks.deleted().len(),
             missing: missing.map(|(id, since)| self.missing_topic(*id, since)).collect(),
             brokers_in_use: self.inputs.chunks.brokers_in_use(),
@@ -334,7 +338,7 @@ impl Controller {
         let deleted = self.planner.next_expiry(&self.inputs);
         kept.chain(startup_wait)
             .chain(disks)
-            .chain(self.planner.rebalance.deadline())
+            .chain(self.planner.automatic_elections_deadline(&self.inputs))
             .chain(deleted)
             .chain(self.planner.next_recovery_deadline())
             .chain(self.planner.placer.load_balancer.deadline())
@@ -368,15 +372,7 @@ impl Planner {
             );
         }
         let mut requests = self.collect_election_requests(inputs);
-        let is_due;
-        (is_due, self.rebalance) = self.rebalance.update(inputs.cluster.as_ref(), now);
-        if is_due {
-            let skipped = inputs.available_from.iter().filter(|(_, from)| **from > now);
-            requests.enable_preferred_elections(skipped.clone().map(|(id, _)| *id).collect());
-            self.rebalance =
-                skipped.fold(self.rebalance, |rebalance, (_, from)| rebalance.schedule_by(*from));
-            self.dirty_chunks.extend(inputs.chunks.objects().keys());
-        }
+        let is_due = self.enable_automatic_elections(inputs, &mut requests, now);
         let mut writes = Writes::new(&inputs.chunks, &inputs.name, now);
         if inputs.cluster.is_some() {
             let tally = self.hold_elections(inputs, &mut writes, &requests);
@@ -553,7 +549,9 @@ impl Inputs {
         now: Timestamp,
     ) -> (Option<(PartitionState, ElectionReason)>, Option<Recovery>) {
         let has_begun = handover.is_some_and(|handover| handover.is_preferred());
-        let clean = ballot.decide().or_else(|| requests.elect_preferred(ballot, has_begun));
+        let has_moved = self.chunks.awaiting_leader().contains(&ballot.key);
+        let needed = ballot.decide(&requests.skipped_brokers);
+        let clean = needed.or_else(|| requests.elect_preferred(ballot, has_begun, has_moved));
         if clean.is_some() || ballot.state.leader.is_some() {
             return (clean, None);
         }

@@ -1,10 +1,14 @@
-//! Schedules periodic preferred leader elections (`auto.leader.rebalance.enable`), so that a broker regains
-//! its leadership after it was down.
+//! Schedules automatic preferred leader elections (`auto.leader.rebalance.enable`). A periodic round lets a broker
+//! regain its leadership after it was down. A partition whose move has ended does not wait for that round.
+
+use std::collections::BTreeMap;
 
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use milena_crds::configs::{Config, broker_setting};
 
 use crate::cluster::Cluster;
+use crate::controller::{Inputs, Planner};
+use crate::election_requests::ElectionRequests;
 
 /// Maximum number of preferred leader elections per round, as in Kafka. If more are needed, the next round
 /// starts immediately.
@@ -18,7 +22,7 @@ pub(crate) struct Rebalance {
 
 impl Rebalance {
     /// Returns whether a round of preferred leader elections is due, and the updated schedule.
-    pub(crate) fn update(self, cluster: Option<&Cluster>, now: Timestamp) -> (bool, Self) {
+    fn update(self, cluster: Option<&Cluster>, now: Timestamp) -> (bool, Self) {
         let Some(cluster) = cluster.filter(|cluster| is_auto_rebalance_enabled(cluster)) else {
             return (false, Self::default());
         };
@@ -35,10 +39,42 @@ impl Rebalance {
     pub(crate) fn schedule_by(self, time: Timestamp) -> Self {
         Self { due: self.due.map(|due| due.min(time)) }
     }
+}
 
-    /// Returns when the next round of preferred leader elections is due, if it is scheduled.
-    pub(crate) fn deadline(self) -> Option<Timestamp> {
-        self.due
+impl Planner {
+    /// Adds this plan's automatic preferred leader elections to `requests`. Returns whether a periodic round is due.
+    pub(crate) fn enable_automatic_elections(
+        &mut self,
+        inputs: &Inputs,
+        requests: &mut ElectionRequests,
+        now: Timestamp,
+    ) -> bool {
+        let is_enabled = inputs.cluster.as_ref().is_some_and(is_auto_rebalance_enabled);
+        let skipped = inputs.available_from.iter().filter(|(_, from)| is_enabled && **from > now);
+        let skipped: BTreeMap<i32, Timestamp> = skipped.map(|(id, from)| (*id, *from)).collect();
+        requests.elects_after_moves = is_enabled;
+        requests.skipped_brokers = skipped.keys().copied().collect();
+        let has_wait_ended = self.skipped_brokers.keys().any(|id| !skipped.contains_key(id));
+        self.skipped_brokers = skipped;
+        let (is_due, rebalance) = self.rebalance.update(inputs.cluster.as_ref(), now);
+        self.rebalance = rebalance;
+        if is_due {
+            requests.enable_preferred_elections();
+            self.rebalance = self.skipped_brokers.values().copied().fold(rebalance, Rebalance::schedule_by);
+        }
+        if is_due || has_wait_ended && !inputs.chunks.awaiting_leader().is_empty() {
+            self.dirty_chunks.extend(inputs.chunks.objects().keys());
+        }
+        is_due
+    }
+
+    /// Returns when the next periodic round is due, or when a broker that moved partitions may be waiting for
+    /// becomes available.
+    pub(crate) fn automatic_elections_deadline(&self, inputs: &Inputs) -> Option<Timestamp> {
+        if inputs.chunks.awaiting_leader().is_empty() {
+            return self.rebalance.due;
+        }
+        self.skipped_brokers.values().copied().chain(self.rebalance.due).min()
     }
 }
 

@@ -1,16 +1,18 @@
 //! Drains brokers, raises topics to their default replication factor, gives new brokers their share, rebalances on
 //! request, and spreads partitions that were created while a broker was down.
 //!
-//! Each is one [`Job`]: poll the brokers' disk usage, search for a plan, and start its moves a few at a
-//! time. The plan is not stored. After an operator failover, or if a broker changes, a new job continues from
+//! Each is one [`Job`]: poll the brokers' disk usage, search for a plan, and start its moves within each
+//! broker's limits. The plan is not stored. After an operator failover, or if a broker changes, a new job continues from
 //! the stored assignments.
 //!
 //! The KafkaCluster's `status.settledBrokers` lists the brokers that have received their share. Every other
 //! broker that the spec asks for is *joining*.
 
 mod copies;
+mod limits;
 mod queue;
 mod status;
+mod zones;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -51,6 +53,8 @@ pub(crate) struct Reassignments {
     pub(crate) request: Option<String>,
     /// The brokers that have received their share of the partitions.
     pub(crate) settled: BTreeSet<i32>,
+    /// The drained brokers that restore the spread over the zones when they join again.
+    pub(crate) returning: BTreeSet<i32>,
     /// The blockers that the last search found.
     pub(crate) blockers: DrainBlockers,
     pub(crate) pin_advice: PinAdvice,
@@ -133,6 +137,7 @@ impl Reassignments {
             _ => (!is_polled).then_some(IDLE_INTERVAL),
         };
         self.usage.poll_every(interval, view.brokers, writes.now);
+        self.update_returning(view);
         let is_dead = |id: &i32| view.brokers.get(id).is_none_or(|it| it.liveness == Liveness::Dead);
         let since = |id| self.dead_since.get(&id).map_or(writes.now, |time| writes.now.min(*time));
         self.dead_since = view.chunks.load().ids().filter(is_dead).map(|id| (id, since(id))).collect();
@@ -216,7 +221,7 @@ impl Reassignments {
             && search.advance(|topic| read(view, topic, &self.usage))
         {
             self.blockers = std::mem::take(&mut search.blockers);
-            job.queue = Some(Queue::new(std::mem::take(&mut search.moves), view));
+            job.queue = Some(Queue::new(search, view));
             let is_preview = job.basis.request.as_deref().map(plain) == Some(PREVIEW);
             job.phase = if is_preview { Phase::waiting(now, IDLE_INTERVAL) } else { Phase::Moving };
         }
@@ -237,7 +242,7 @@ impl Reassignments {
     fn basis(&self, view: &ClusterView<'_>) -> Option<Basis> {
         let cluster = view.cluster;
         let is_down = |id: i32| view.availability(id) == Availability::Down;
-        let is_settled = |id: &i32| cluster.settled.as_ref().is_none_or(|settled| settled.contains(id));
+        let is_settled = |id: &i32| cluster.is_settled(*id);
         // Only drains continue while a broker is down, because the other brokers carry extra load then.
         let is_healthy = !cluster.eligible_brokers().filter(is_settled).any(is_down);
         let drain = view.chunks.load().ids().any(|id| cluster.is_leaving(id));
@@ -256,6 +261,7 @@ impl Reassignments {
             self.job.as_ref().filter(|job| matches!(job.phase, Phase::Moving) && job.basis.scope.drain);
         let mut scope = Scope { drain: drain || running.is_some() && !scope.rebalance, ..scope };
         scope.copies &= !scope.drain;
+        scope.respread = zones::respread_receivers(view, &scope.joining, &self.returning);
         if scope == Scope::default() && view.are_all_brokers_up() {
             scope.repair.clone_from(&self.to_repair);
         }
@@ -270,14 +276,26 @@ impl Reassignments {
         Some(Basis { scope, request, brokers: brokers.collect() })
     }
 
+    /// Updates [`Self::returning`] from the stored list. A broker stays in it until the status says that it has
+    /// settled, because a change would restart the job.
+    fn update_returning(&mut self, view: &ClusterView<'_>) {
+        let cluster = view.cluster;
+        self.returning.extend(&cluster.returning);
+        self.returning
+            .retain(|id| cluster.wants(*id) && (cluster.is_leaving(*id) || !cluster.is_settled(*id)));
+    }
+
     /// Updates [`Self::settled`] from the stored list and the progress of the job.
     pub(crate) fn update_settled(&mut self, view: &ClusterView<'_>) {
         let cluster = view.cluster;
         self.settled = cluster.settled.clone().unwrap_or_else(|| cluster.eligible_brokers().collect());
         // A broker that has lost replicas to a drain joins again if it is put back into service.
         self.settled.retain(|id| !cluster.is_leaving(*id) || view.chunks.load().share(*id).replicas > 0);
+        self.update_returning(view);
         let Some(Job { basis, queue: Some(queue), .. }) = &self.job else { return };
         self.settled.retain(|id| !queue.drained.contains(id));
+        // The ID of a removed broker may return in another zone.
+        self.returning.extend(queue.in_spread_zones.intersection(&cluster.leaving));
         // New brokers settle together, because their shares depend on the zones of all of them.
         let is_up = |id| self.settled.contains(&id) || view.availability(id) == Availability::Up;
         if queue.is_empty() && !queue.is_outdated && cluster.eligible_brokers().all(is_up) {

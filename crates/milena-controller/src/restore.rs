@@ -115,7 +115,7 @@ impl Restore {
         let skipped = (ballot.state.leader_epoch.saturating_add(self.skipped_epochs), 0);
         let back =
             self.newest(ballot.state).restore_above(named.chain([ballot.state.epochs(), skipped])).ok()?;
-        let elected = Election { state: &back, ..*ballot }.decide();
+        let elected = Election { state: &back, ..*ballot }.decide(&BTreeSet::new());
         let why =
             if self.missing.is_empty() { ElectionReason::Restored } else { ElectionReason::RestoredWithout };
         Some(match elected {

@@ -37,7 +37,8 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "auto.leader.rebalance.enable",
         SettingType::Bool,
         "true",
-        "Return leadership to each partition's preferred replica once it is in sync again.",
+        "Return leadership to each partition's preferred replica once it is in sync again, and at the \
+         end of a reassignment.",
     )
     .in_object()
     .high(),
@@ -560,7 +561,8 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "leader.imbalance.check.interval.seconds",
         long(1),
         "300",
-        "Interval between leadership checks for auto.leader.rebalance.enable.",
+        "Interval between leadership checks for auto.leader.rebalance.enable. The election at the end of a \
+         reassignment does not wait for it.",
     )
     .in_object()
     .high(),

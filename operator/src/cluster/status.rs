@@ -375,6 +375,7 @@ fn status(
         bytes_to_move: summary.bytes,
         partitions_moved: summary.moved,
         settled_brokers: Some(summary.settled.into_iter().collect()),
+        returning_brokers: summary.returning.into_iter().collect(),
         replacing: findings.replacement.replacing.clone(),
         missing_topics: summary.missing,
         carried_out: cluster.carried_out().cloned().unwrap_or_default(),

@@ -42,6 +42,8 @@ pub(crate) struct Summary {
     pub to_move: i32,
     /// Brokers that have received their share of the partitions since they joined the cluster.
     pub settled: BTreeSet<i32>,
+    /// Drained brokers that restore the spread over the zones when they join again.
+    pub returning: BTreeSet<i32>,
     /// Bytes that new replicas still have to copy.
     pub bytes: i64,
     /// Partitions that have moved since the reassignments started.
@@ -111,6 +113,7 @@ pub(crate) fn summarize(state: &State) -> Summary {
         bytes: if summary.moving > 0 { state.brokers.bytes_to_send() } else { 0 },
         moved: size(summary.moved),
         settled: summary.settled,
+        returning: summary.returning,
         staying: size(summary.staying),
         draining: summary.draining.into_iter().map(|(id, replicas)| (id, size(replicas))).collect(),
         unavailable_receivers: summary.unavailable_receivers,

@@ -29,8 +29,10 @@ pub(crate) struct Scope {
     pub(crate) copies: bool,
     /// The topics that get their copies before all others.
     pub(crate) first: BTreeSet<Uuid>,
-    /// The brokers that should get their share. Data moves only onto them.
+    /// The brokers that should get their share. Without `respread`, data moves only onto them.
     pub(crate) joining: BTreeSet<i32>,
+    /// The brokers that take replicas out of zones with several replicas of a partition, even beyond their share.
+    pub(crate) respread: BTreeSet<i32>,
     /// Whether data may move between any brokers.
     pub(crate) rebalance: bool,
     /// The topics that got partitions while a broker was unavailable, each with the first such partition. Only
@@ -63,6 +65,8 @@ enum Pass {
     Revert,
     /// After a revert, replaces as many replicas of lost brokers as fit, because each restores redundancy.
     ReplaceLost,
+    /// Restores the spread over the zones before a join, while the joining brokers are still empty.
+    Respread,
     Separate,
     Shift(Round),
     Reorder,
@@ -78,7 +82,7 @@ pub(super) struct Topic {
     id: Uuid,
     /// Largest first.
     pub(super) partitions: Vec<Partition>,
-    /// Whether a drain affects the topic, and the topic was evenly spread before.
+    /// Whether a drain or [`Pass::Respread`] affects the topic, and the topic was evenly spread before.
     must_stay_even: bool,
     /// Whether the topic was evenly spread before brokers joined. The first round decides it.
     is_even: Option<bool>,
@@ -90,6 +94,8 @@ struct Cursor {
     topic: usize,
     step: usize,
     exhausted: BTreeSet<i32>,
+    /// Whether the topic was even within each zone when [`Pass::Respread`] reached it.
+    was_even: bool,
 }
 
 /// A plan that is being computed.
@@ -102,6 +108,8 @@ pub(crate) struct Search {
     passes: VecDeque<Pass>,
     cursor: Cursor,
     handovers: Handovers,
+    /// For a drain: the zones that some partition lacked although it had several replicas in another zone.
+    underused_zones: BTreeSet<Option<i32>>,
     pub(crate) moves: Vec<Move>,
     pub(crate) blockers: DrainBlockers,
 }
@@ -110,8 +118,26 @@ impl Search {
     /// Starts a search on a model of empty brokers.
     pub(crate) fn new(model: Model, scope: Scope, topics: Vec<Uuid>) -> Self {
         let passes = scope.passes();
-        let (cursor, handovers, moves, blockers) = Default::default();
-        Self { model, scope, unread: topics, topics: Vec::new(), passes, cursor, handovers, moves, blockers }
+        let (cursor, handovers, underused_zones, moves, blockers) = Default::default();
+        Self {
+            model,
+            scope,
+            unread: topics,
+            topics: Vec::new(),
+            passes,
+            cursor,
+            handovers,
+            underused_zones,
+            moves,
+            blockers,
+        }
+    }
+
+    /// Returns whether, before the planned drain, a broker's zone had a replica of every partition that would
+    /// otherwise have several replicas in one zone.
+    pub(crate) fn was_zone_fully_used(&self, broker: i32) -> bool {
+        let host = self.model.hosts.get(&broker);
+        host.is_some_and(|host| host.zone.is_some() && !self.underused_zones.contains(&host.zone))
     }
 
     /// Does one slice of the work, and returns whether the plan is complete. `read` returns a topic's partitions.
@@ -136,6 +162,9 @@ impl Search {
         }
         partitions.sort_by_key(|partition| Reverse(partition.size));
         partitions.iter().for_each(|partition| self.model.add(partition));
+        if self.scope.drain {
+            self.underused_zones.extend(partitions.iter().flat_map(|it| self.model.lacking_zones(it)));
+        }
         self.topics.push(Topic { id, partitions, must_stay_even: false, is_even: None });
         if self.unread.is_empty() {
             self.begin_pass();
@@ -182,6 +211,7 @@ impl Search {
         if index == 0 {
             model.select_topic(topic.partitions.iter().map(|partition| &partition.replicas));
             topic.must_stay_even |= pass == Pass::Evacuate && is_drained_and_even(model, scope);
+            cursor.was_even = pass == Pass::Respread && is_even_within_zones(model, scope);
             work += count;
         }
         match (pass, topic.partitions.get_mut(index)) {
@@ -194,6 +224,12 @@ impl Search {
             (Pass::Revert, Some(partition)) => model.revert(partition),
             (Pass::ReplaceLost, Some(partition)) if partition.mobility != Mobility::Paused => {
                 model.replace_lost(partition, &scope.lost)
+            }
+            (Pass::Respread, Some(partition)) => {
+                while model.respread(partition, &scope.respread) {
+                    topic.must_stay_even |= cursor.was_even;
+                    work += model.hosts.len();
+                }
             }
             (Pass::Separate, Some(partition)) => model.separate(partition),
             (Pass::Reorder, Some(partition)) if scope.includes_leader(partition) => model.reorder(partition),
@@ -232,6 +268,7 @@ impl Scope {
         }
         let (joins, mut passes) = (!self.joining.is_empty(), VecDeque::new());
         passes.extend(self.drain.then_some(Pass::Evacuate));
+        passes.extend((!self.respread.is_empty()).then_some(Pass::Respread));
         passes.extend((self.rebalance || !self.repair.is_empty()).then_some(Pass::Separate));
         let rounds: &[Round] = match (joins, self.rebalance) {
             (true, _) => &[Spread, Share, Crowded, Scattered, Surplus, BeyondShare, Load, Spread, Load],
@@ -315,11 +352,16 @@ fn drain(model: &mut Model, topic: Uuid, partition: &mut Partition, blockers: &m
 
 /// Returns whether the selected topic has replicas on a leaving broker, and is even within each zone otherwise.
 fn is_drained_and_even(model: &Model, scope: &Scope) -> bool {
+    model.hosts.values().any(|host| host.availability == Availability::Leaving && host.topic_replicas > 0)
+        && is_even_within_zones(model, scope)
+}
+
+/// Returns whether the selected topic is even among the staying old brokers of each zone.
+fn is_even_within_zones(model: &Model, scope: &Scope) -> bool {
     let mut ranges = BTreeMap::new();
     for host in model.available(Availability::Stopping).filter(|host| !scope.joining.contains(&host.id)) {
         let (fewest, most) = ranges.entry(host.zone).or_insert((i64::MAX, 0));
         (*fewest, *most) = (host.topic_replicas.min(*fewest), host.topic_replicas.max(*most));
     }
-    model.hosts.values().any(|host| host.availability == Availability::Leaving && host.topic_replicas > 0)
-        && ranges.values().all(|(fewest, most)| most - fewest <= 1)
+    ranges.values().all(|(fewest, most)| most - fewest <= 1)
 }

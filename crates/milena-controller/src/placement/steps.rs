@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::goals::Cost;
-use super::model::{Availability, Host, Model, Partition, signed};
+use super::model::{Availability, Host, Mobility, Model, Partition, signed};
 use super::shares::Round;
 
 /// Number of partitions that are compared for one move or swap.
@@ -83,6 +83,33 @@ impl Model {
                 self.replace(partition, position, to);
             }
         }
+    }
+
+    /// Returns the zones that could take a replica which shares its zone with another replica of the partition.
+    pub(super) fn lacking_zones(&self, partition: &Partition) -> Vec<Option<i32>> {
+        let hosts = partition.replicas.iter().filter_map(|id| self.hosts.get(id));
+        let used: BTreeSet<_> = hosts.map(|host| host.zone).collect();
+        if used.len() == partition.replicas.len() || partition.mobility != Mobility::Free {
+            return Vec::new();
+        }
+        self.zones.values().copied().map(Some).filter(|zone| !used.contains(zone)).collect()
+    }
+
+    /// Moves one replica out of a zone that it shares with another, to one of `receivers` in a zone that lacks the
+    /// partition. Returns false if there is no such move.
+    pub(super) fn respread(&mut self, partition: &mut Partition, receivers: &BTreeSet<i32>) -> bool {
+        let zones = self.lacking_zones(partition);
+        let receivers = receivers.iter().filter_map(|id| self.hosts.get(id));
+        let mut moves = Vec::new();
+        for to in receivers.filter(|host| zones.contains(&host.zone)) {
+            for position in 0..partition.replicas.len() {
+                let change = self.move_cost(partition, position, to.id).filter(|it| it.same_zone < 0);
+                moves.extend(change.map(|change| (change, position, to.id)));
+            }
+        }
+        let Some((_, position, to)) = moves.into_iter().min() else { return false };
+        self.replace(partition, position, to);
+        true
     }
 
     /// Moves one replica off the broker that has the most of the topic, or adds that broker to `exhausted`

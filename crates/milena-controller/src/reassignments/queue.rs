@@ -1,21 +1,21 @@
-//! Starts the moves of a plan, a few at a time.
+//! Starts the moves of a plan, as fast as the brokers' [limits](super::limits) allow.
 
 use std::collections::{BTreeSet, VecDeque};
 
 use milena_crds::partition::PartitionKey;
 
 use super::Departures;
+use super::limits::RunningMoves;
 use crate::cluster_view::ClusterView;
 use crate::disk_usage::DiskUsage;
 use crate::moves::reassign;
-use crate::placement::{Availability, Move, signed};
+use crate::placement::{Availability, Move, Search, signed};
 use crate::writes::Writes;
 
-/// Maximum number of concurrent reassignments. Partitions without a leader count separately, because they copy
-/// nothing and may never finish. They still start, so that an unclean election can choose a new replica.
-const MAX_RUNNING: usize = 8;
-/// Maximum number of moves that start at once. Moves that only change the order of replicas are not limited
-/// by [`MAX_RUNNING`], but an election would wait for their writes.
+/// Maximum number of concurrent reassignments of partitions without a leader, which copy nothing and may never
+/// finish. They still start, so that an unclean election can choose a new replica.
+const MAX_LEADERLESS: usize = 8;
+/// Number of moves at the head of the queue that one plan considers, because an election would wait for more.
 const MAX_BATCH: usize = 256;
 
 /// The planned moves. A move stays here until its start is stored, so a failed write is repeated.
@@ -24,19 +24,24 @@ pub(super) struct Queue {
     moves: VecDeque<Move>,
     /// The leaving brokers that lose replicas.
     pub(super) drained: BTreeSet<i32>,
+    /// The brokers in `drained` that pass [`Search::was_zone_fully_used`].
+    pub(super) in_spread_zones: BTreeSet<i32>,
     /// Whether a move was dropped because its partition or the free space had changed since the search.
     pub(super) is_outdated: bool,
 }
 
 impl Queue {
-    pub(super) fn new(mut moves: Vec<Move>, view: &ClusterView<'_>) -> Self {
+    /// Takes the moves of a completed search.
+    pub(super) fn new(search: &mut Search, view: &ClusterView<'_>) -> Self {
+        let mut moves = std::mem::take(&mut search.moves);
         // Moves to a broker that is not up are planned again when it is.
         moves.retain(|it| it.partition.receivers().all(|id| view.availability(id) == Availability::Up));
         // Running reassignments come first. They may never finish unless they are redirected.
         moves.sort_by_cached_key(|it| !view.chunks.reassigning().contains_key(&key(it)));
         let sources = moves.iter().flat_map(|it| it.partition.donors());
-        let drained = sources.filter(|id| view.cluster.is_leaving(*id)).collect();
-        Self { moves: moves.into(), drained, is_outdated: false }
+        let drained: BTreeSet<i32> = sources.filter(|id| view.cluster.is_leaving(*id)).collect();
+        let in_spread_zones = drained.iter().copied().filter(|id| search.was_zone_fully_used(*id)).collect();
+        Self { moves: moves.into(), drained, in_spread_zones, is_outdated: false }
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -67,7 +72,7 @@ impl Queue {
         writes: &mut Writes<'_>,
     ) {
         let mut leaderless = view.chunks.reassigning().values().filter(|it| it.leader.is_none()).count();
-        let mut running = view.chunks.totals().moving.saturating_sub(leaderless);
+        let mut running = running_moves(view, usage);
         let mut next = 0;
         while let Some(planned) = self.moves.get(next).filter(|_| next < MAX_BATCH) {
             let (key, partition) = (key(planned), &planned.partition);
@@ -76,6 +81,11 @@ impl Queue {
                 self.moves.remove(next);
                 continue;
             };
+            let receivers: Vec<i32> = partition.receivers().collect();
+            if !state.is_reassigning() && state.leader.is_some_and(|id| !running.allows(id, &receivers)) {
+                next += 1;
+                continue;
+            }
             let size = usage.size(key, &state.original());
             // A partition without a leader has nothing to copy, and an unclean election could choose an empty replica.
             let may_raise = |wanted| {
@@ -94,7 +104,7 @@ impl Queue {
                 continue;
             }
             let is_drained = partition.donors().any(|id| view.cluster.is_leaving(id));
-            let must_wait = if state.is_reassigning() { !is_drained } else { leaderless >= MAX_RUNNING };
+            let must_wait = if state.is_reassigning() { !is_drained } else { leaderless >= MAX_LEADERLESS };
             if state.leader.is_none() && must_wait {
                 // The move could hold up the queue forever. A drain plans it again.
                 self.moves.remove(next);
@@ -105,13 +115,10 @@ impl Queue {
                 if must_wait {
                     continue;
                 }
-            } else if state.leader.is_none() {
+            } else if let Some(leader) = state.leader {
+                running.add(leader, &receivers, size);
+            } else {
                 leaderless += 1;
-            } else if partition.receivers().next().is_some() {
-                if running >= MAX_RUNNING {
-                    return;
-                }
-                running += 1;
             }
             if reassign(chunk, key, &state, &partition.replicas, writes).is_ok() {
                 partition.receivers().for_each(|id| usage.reserve(id, key, size));
@@ -119,6 +126,17 @@ impl Queue {
             }
         }
     }
+}
+
+/// Counts all running reassignments that have a leader, whoever started them.
+fn running_moves(view: &ClusterView<'_>, usage: &DiskUsage) -> RunningMoves {
+    let mut running = RunningMoves::default();
+    for (key, state) in view.chunks.reassigning() {
+        if let Some(leader) = state.leader {
+            running.add(leader, &state.adding, usage.size(*key, &state.original()));
+        }
+    }
+    running
 }
 
 fn key(planned: &Move) -> PartitionKey {

@@ -61,13 +61,12 @@ fn wait(world: &mut World) {
     world.settle();
 }
 
-/// Runs the operator and the leaders until all waits are over. Returns the most concurrent reassignments.
-fn finish(world: &mut World) -> usize {
-    let round = |_| {
+/// Runs the operator and the leaders until all waits are over.
+fn finish(world: &mut World) {
+    for _ in 0..3 {
         wait(world);
-        settle(world)
-    };
-    (0..3).map(round).max().unwrap()
+        settle(world);
+    }
 }
 
 fn factor(world: &World, name: &str) -> usize {
@@ -90,7 +89,7 @@ fn topics_rise_with_the_broker_count_unless_they_specify_a_factor() {
     change(&mut world, |cluster| cluster.balance.enabled = false);
     for (brokers, replicas, min) in [(2, 2, 1), (3, 3, 2), (5, 3, 2)] {
         scale(&mut world, brokers);
-        assert!(finish(&mut world) <= 8);
+        finish(&mut world);
         for name in world.topics.keys().filter(|name| *name != "explicit") {
             assert_eq!((factor(&world, name), min_in_sync(&world, name)), (replicas, min), "{name}");
         }
@@ -110,13 +109,23 @@ fn topics_rise_with_the_broker_count_unless_they_specify_a_factor() {
     assert_eq!(world.writes, writes);
 }
 
+/// Like [`single_broker`], but the internal topics have more partitions than the broker sends at once.
+fn single_broker_with_a_queue() -> World {
+    let mut world = World::new(1);
+    create(&mut world, "a", 6, None);
+    create(&mut world, OFFSETS, 50, Some(1));
+    create(&mut world, TRANSACTIONS, 19, Some(1));
+    settle(&mut world);
+    world
+}
+
 #[test]
 fn internal_topics_go_first_and_writes_continue() {
-    let mut world = single_broker();
+    let mut world = single_broker_with_a_queue();
     scale(&mut world, 3);
     wait(&mut world);
-    assert_eq!((world.controller.summary().moving, factor(&world, "a")), (8, 1));
-    assert_eq!((world.reason("a").as_str(), world.controller.summary().to_move), ("Ready", 20));
+    assert_eq!((world.controller.summary().moving, factor(&world, "a")), (64, 1));
+    assert_eq!((world.reason("a").as_str(), world.controller.summary().to_move), ("Ready", 22));
     while lead(&mut world) {
         world.settle();
         for name in world.topics.keys() {
@@ -187,7 +196,7 @@ fn copies_wait_for_restarts_and_pauses() {
 
 #[test]
 fn rolling_restart_stops_the_queue() {
-    let mut world = single_broker();
+    let mut world = single_broker_with_a_queue();
     scale(&mut world, 3);
     wait(&mut world);
     world.controller.set_rolling(true);

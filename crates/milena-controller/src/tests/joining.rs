@@ -29,7 +29,7 @@ fn set_racks(world: &mut World, racks: &[&str]) {
 }
 
 #[test]
-fn a_new_broker_takes_its_share_a_bit_at_a_time_and_then_nothing_moves() {
+fn a_new_broker_takes_its_share_and_then_nothing_moves() {
     let mut world = World::new(3);
     create(&mut world, "a", 40, 2);
     set_brokers(&mut world, 4, &[]);
@@ -37,8 +37,7 @@ fn a_new_broker_takes_its_share_a_bit_at_a_time_and_then_nothing_moves() {
     assert_eq!((counts(&world, &["a"]).iter().sum::<usize>(), settled(&world)), (80, vec![0, 1, 2]));
     assert_eq!(world.controller.summary().to_move, 20);
     world.start(3, true);
-    let most = settle(&mut world);
-    assert!((1..=8).contains(&most), "{most} at a time");
+    assert_eq!(settle(&mut world), 20);
     assert_eq!(counts(&world, &["a"]), [20; 4]);
     assert_eq!((settled(&world), world.controller.summary().to_move), (vec![0, 1, 2, 3], 0));
     let writes = world.writes;
@@ -266,7 +265,7 @@ fn nothing_moves_if_already_balanced() {
 #[test]
 fn progress_counts_survive_operator_restarts() {
     let mut world = World::new(3);
-    create(&mut world, "a", 60, 1);
+    create(&mut world, "a", 600, 1);
     set_brokers(&mut world, 3, &[1]);
     let (mut greatest, mut last) = (0, usize::MAX);
     for _ in 0..100 {

@@ -196,8 +196,7 @@ fn removed_brokers_are_drained() {
     let mut world = World::new(4);
     create(&mut world, "a", 20, 2);
     set_brokers(&mut world, 3, &[]);
-    let most = settle(&mut world);
-    assert!((1..=8).contains(&most), "{most} at a time");
+    assert_eq!(settle(&mut world), 10);
     assert_eq!(counts(&world, &["a"])[3], 0);
     let summary = world.controller.summary();
     assert_eq!((summary.brokers_in_use.len(), summary.moving, summary.to_move), (3, 0, 0));

@@ -3,6 +3,8 @@
 mod cluster;
 mod growth;
 mod large_topics;
+mod limits;
+mod zones;
 
 use std::ops::Range;
 use std::time::{Duration, Instant};
@@ -490,9 +492,12 @@ fn rebalance_spreads_all_partitions_over_an_added_zone() {
         let mut sim = Simulation::new(before, zones);
         (0..8).for_each(|topic| sim.create(&format!("t{topic}"), 8, 3, GIB));
         sim.settle();
-        scale_out(&mut sim, added);
+        let new = sim.grow(added);
+        let copied = sim.settle();
+        let on_new_brokers: u64 = new.iter().map(|id| sim.bytes()[id]).sum();
+        assert!(copied <= on_new_brokers / 100 * 105, "a few copies keep the topics even in the old zones");
         let lacks_zone = sim.states().any(|(_, state)| state.replicas.iter().all(|id| *id < before));
-        assert!(lacks_zone || added > 1);
+        assert_eq!(lacks_zone, added == 1);
         // The request changes the KafkaCluster, so a replica may return to a broker that it has left.
         sim.change(|_| {});
         sim.world.controller.request_rebalance(Some("start"));

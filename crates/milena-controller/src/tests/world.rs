@@ -16,7 +16,7 @@ use milena_crds::{KafkaPartitionsSpec, KafkaTopic, KafkaTopicSpec, names};
 use milena_reasons::Reason;
 use uuid::Uuid;
 
-use crate::{Broker, ChunkWrite, Cluster, Controller, Event, Liveness, Plan, Removal};
+use crate::{Broker, ChunkWrite, Cluster, Controller, Event, Liveness, Plan, Removal, Summary};
 
 /// Maximum number of calls to `Controller::plan` after which the controller must be idle.
 const ROUNDS: usize = 8;
@@ -240,13 +240,15 @@ impl World {
     }
 
     /// Simulates the write of the KafkaCluster's status, which lists the brokers that have already received
-    /// their share of partitions. Returns true if that list changed.
+    /// their share of partitions. Returns true if the status changed.
     fn write_cluster_status(&mut self) -> bool {
-        let settled = Some(self.controller.summary().settled);
-        let Some(cluster) = self.cluster.clone().filter(|cluster| cluster.settled != settled) else {
+        let Some(cluster) = self.cluster.clone() else { return false };
+        let Summary { settled, returning, .. } = self.controller.summary();
+        let written = Some(Cluster { settled: Some(settled), returning, ..cluster });
+        if self.cluster == written {
             return false;
-        };
-        self.set_cluster(Some(Cluster { settled, ..cluster }));
+        }
+        self.set_cluster(written);
         true
     }
 

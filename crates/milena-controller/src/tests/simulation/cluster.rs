@@ -225,8 +225,8 @@ impl Simulation {
         assert!((0..100_000).any(|_| !self.round()), "the cluster does not settle");
     }
 
-    /// Asserts that each partition uses as many zones as it can, and that each topic is even within each zone.
-    pub(crate) fn assert_spread(&self) {
+    /// Asserts that each partition uses as many zones as it can.
+    pub(crate) fn assert_zones_spread(&self) {
         let brokers = self.brokers();
         let zones = |ids: &[i32]| ids.iter().map(|id| self.zone(*id)).collect::<BTreeSet<_>>();
         let all = zones(&brokers);
@@ -234,6 +234,13 @@ impl Simulation {
             assert_eq!(zones(&state.replicas).len(), state.replicas.len().min(all.len()), "{key}: {state}");
             assert!(state.replicas.iter().all(|id| brokers.contains(id)), "{key}: {state}");
         }
+    }
+
+    /// Asserts that each partition uses as many zones as it can, and that each topic is even within each zone.
+    pub(crate) fn assert_spread(&self) {
+        self.assert_zones_spread();
+        let brokers = self.brokers();
+        let all: BTreeSet<char> = brokers.iter().map(|id| self.zone(*id)).collect();
         for (name, zone) in
             self.world.topics.keys().flat_map(|name| all.iter().map(move |zone| (name, *zone)))
         {

@@ -1341,6 +1341,14 @@ spec:
                     x-kubernetes-validations:
                     - message: 'allowed: at least 500'
                       rule: int(self) >= 500
+                  milena.replica.skip.history:
+                    description: 'The default of milena.replica.skip.history for topics that do not set it. Default: moves.'
+                    enum:
+                    - moves
+                    - moves-and-rebuilds
+                    - never
+                    maxLength: 32767
+                    type: string
                   milena.replication.transport:
                     description: 'The default of milena.replication.transport for topics that do not set it. Default: direct.'
                     enum:
@@ -2335,6 +2343,13 @@ spec:
                       minimum: 500.0
                       pattern: ^[+]?[0-9]{1,19}$
                       x-kubernetes-int-or-string: true
+                    milena.replica.skip.history:
+                      enum:
+                      - moves
+                      - moves-and-rebuilds
+                      - never
+                      maxLength: 32767
+                      type: string
                     milena.replication.transport:
                       enum:
                       - direct

@@ -57,6 +57,12 @@ spec:
                   have no leader until the operator has recovered their newest state from the replicas.
                 type: object
                 x-kubernetes-map-type: atomic
+              moves:
+                additionalProperties:
+                  type: string
+                description: Cause and start time of each reassignment that adds replicas, by `<topic id>/<partition>`. Written by the operator.
+                type: object
+                x-kubernetes-map-type: atomic
               partitions:
                 additionalProperties:
                   type: string

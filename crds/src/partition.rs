@@ -2,6 +2,7 @@
 //! allows.
 
 mod mirror;
+mod move_record;
 mod offline;
 mod reassign;
 mod remote;
@@ -19,6 +20,7 @@ use std::sync::Arc;
 
 use uuid::Uuid;
 
+pub use move_record::{MoveCause, MoveRecord};
 pub use offline::Offline;
 pub use remote::{RemoteChange, RemoteData, RemoteState};
 pub use report::Report;

@@ -50,6 +50,10 @@ pub struct KafkaPartitionsSpec {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("x-kubernetes-map-type" = "atomic"))]
     pub remote: BTreeMap<String, String>,
+    /// Cause and start time of each reassignment that adds replicas, by `<topic id>/<partition>`. Written by the operator.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[schemars(extend("x-kubernetes-map-type" = "atomic"))]
+    pub moves: BTreeMap<String, String>,
     /// Soft-deleted topics by id. Each value contains the KafkaTopic's spec and the states of its partitions.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("x-kubernetes-map-type" = "atomic"))]

@@ -103,6 +103,16 @@ def scale(cluster, _step):
 
 
 @contextlib.contextmanager
+def scale_slowly(cluster, step):
+    """Copies so slowly that the leaders shorten their logs, and that the faults meet running moves."""
+    cluster.spec["config"]["milena.reassignment.max.bytes.per.second"] = 16 << 10
+    with scale(cluster, step):
+        yield
+    del cluster.spec["config"]["milena.reassignment.max.bytes.per.second"]
+    cluster.apply("demo")
+
+
+@contextlib.contextmanager
 def reassign(cluster, step):
     """Shrinks each partition to 2 replicas, and then gives it 3 again."""
 

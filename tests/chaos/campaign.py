@@ -127,7 +127,7 @@ def run_plan(cluster, plan):
             every=2,
         )
         # A leader that has missed an object keeps its local segments for 15 minutes.
-        keeps_segments = "defaults" in cluster.features or "ObjectsMissing" in cluster.expected_reasons
+        keeps_segments = "local_history" in cluster.features or "ObjectsMissing" in cluster.expected_reasons
         if "tiering" in cluster.features and not keeps_segments:
             observations.await_local_expiry(cluster)
     if "bucket" in cluster.features:

@@ -120,6 +120,11 @@ def configure(spec, features, bucket):
         spec["config"] |= BASE_CONFIG
         for feature in features:
             spec["config"] |= FEATURE_CONFIG.get(feature, {})
+        if "local_history" in features:
+            spec["config"]["log.local.retention.ms"] = 7_200_000
+        # The previous release rejects this config.
+        if "local_history" in features and "upgrade" not in features:
+            spec["config"]["milena.replica.skip.history"] = "moves-and-rebuilds"
     if "transport" in features:
         spec["zones"] = {"ranges": {"zone-3": ["0.0.0.0/0"]}}
     if "schemas" in features:

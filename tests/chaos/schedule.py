@@ -32,6 +32,8 @@ FEATURES = {
     "kafka_source": 0.6,
     # All nodes are in one zone, so every write is synced.
     "one_zone": 0.4,
+    # Tiered topics keep 2 hours on disk, so new replicas skip history.
+    "local_history": 0.3,
 }
 
 
@@ -110,6 +112,7 @@ ACTIONS = {
     "refuse_change": Kind(claims="manifests", failures=0),
     "restart_brokers": Kind(claims="manifests"),
     "scale": Kind(claims="manifests node data"),
+    "scale_slowly": Kind(needs="local_history", claims="manifests node data"),
     "reassign": Kind(claims="manifests", failures=0),
     "apply_force": Kind(claims="manifests", failures=0),
     "change_access": Kind(needs="acls", claims="manifests", failures=0),
@@ -177,7 +180,9 @@ def complete(features):
     """Adds the features that follow from others."""
     features = set(features)
     if "defaults" in features:
-        features = features - {"flush", "scrub"} | {"tiering"}
+        features = features - {"flush", "scrub"} | {"local_history"}
+    if "local_history" in features:
+        features.add("tiering")
     if "one_zone" in features:
         features -= {"flush", "transport"}
     features.add("acks_one")

@@ -46,6 +46,7 @@ fn show(broker: &Broker, topics: &[(&str, usize, Option<&Arc<Partition>>)]) {
             mirror: None,
             origin: None,
             remote: Default::default(),
+            moves: Default::default(),
         }));
         let open = here.iter().map(|one| (0, Arc::clone(one))).collect();
         hosted.put(id, Arc::new(HostedTopic { open, ..HostedTopic::default() }));

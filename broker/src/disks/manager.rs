@@ -329,6 +329,7 @@ impl Manager {
         let hosted = self.hosted.topic(topic.id).cloned().unwrap_or_default();
         for (index, replica) in &hosted.open {
             replica.observe_remote_state(topic.remote.get(index).copied());
+            replica.observe_move(topic.moves.get(index));
         }
         if let Some(defaults) = defaults.filter(|_| !hosted.open.is_empty()) {
             let config = Arc::new(TopicConfig::resolve(defaults, &topic.config));

@@ -21,12 +21,13 @@ use serde::{Serialize, de::DeserializeOwned};
 use crate::{Cluster, Error, Resource, Result};
 
 /// Topic configs that Milena describes as read-only only so that MirrorMaker 2 does not copy them.
-const ALTERABLE_TOPIC_CONFIGS: [&str; 7] = [
+const ALTERABLE_TOPIC_CONFIGS: [&str; 8] = [
     "confluent.key.schema.validation",
     "confluent.key.subject.name.strategy",
     "confluent.value.schema.validation",
     "confluent.value.subject.name.strategy",
     "milena.acks.mode",
+    "milena.replica.skip.history",
     "milena.replication.transport",
     "milena.retention.mode",
 ];

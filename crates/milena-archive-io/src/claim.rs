@@ -372,6 +372,7 @@ mod tests {
             mirror: None,
             origin: None,
             remote: Default::default(),
+            moves: Default::default(),
         };
         let placed = [member(0, 7), member(0, 8), member(1, 7)].map(|me| is_in_any_isr(&topic, me));
         assert_eq!(placed, [true, false, false]);

@@ -7,6 +7,7 @@ mod keepers;
 mod metrics;
 mod prefix;
 mod roll;
+mod shorten;
 mod state;
 
 use std::sync::Arc;
@@ -63,6 +64,7 @@ pub fn attach_bucket(broker: &Archiver, topic: &Topic, replica: Partition, is_ne
     if topic.is_internal() {
         return replica;
     }
+    replica.observe_move(topic.moves.get(&replica.index));
     let recorded = topic.remote.get(&replica.index).copied();
     // Check whether the local log alone leaves it open that some records are only in the bucket. That is so
     // if the log starts after offset 0. It is also so for any compacted log, because the bucket may still

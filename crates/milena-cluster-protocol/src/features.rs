@@ -40,6 +40,7 @@ pub const CHECKED_TIMESTAMPS: &str = "milena.checked.timestamps.version";
 /// - Level 3: the broker also supports `milena.replication.transport=object-storage`.
 /// - Level 4: the broker also saves slow partitions in packs for restore points.
 /// - Level 5: the broker also reads manifests and restore points that have pages.
+/// - Level 6: a replica that skips history also loads the producer state before it joins the ISR.
 pub const OBJECT_STORAGE: &str = "milena.object.storage.version";
 
 /// The feature that the upgrade gate of 0.3.0 requires, so a rollback needs it. It is not listed in ApiVersions
@@ -60,7 +61,7 @@ pub struct Features(Vec<(String, i16)>);
 impl Features {
     /// Returns the features with which a broker of this release starts.
     pub fn supported(has_bucket: bool) -> Features {
-        let all = SUPPORTED.iter().chain(has_bucket.then_some(&(OBJECT_STORAGE, 5)));
+        let all = SUPPORTED.iter().chain(has_bucket.then_some(&(OBJECT_STORAGE, 6)));
         Features(all.map(|(name, level)| ((*name).to_owned(), *level)).collect())
     }
 
@@ -139,7 +140,7 @@ mod tests {
         );
         let mut features = Features::supported(true);
         features.remove(super::CHECKED_TIMESTAMPS);
-        assert_eq!(features.to_string(), format!("{always},milena.object.storage.version=5"));
+        assert_eq!(features.to_string(), format!("{always},milena.object.storage.version=6"));
     }
 
     #[test]

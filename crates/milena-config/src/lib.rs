@@ -21,5 +21,7 @@ pub use layers::Layers;
 pub use milena_crds::configs::OffsetReset;
 pub use throttled::Throttled;
 pub use tier::{check_remote_deletion, check_tier_settings, compacted_deletion_refusal};
-pub use topic::{AcksMode, MinInSync, ReplicationTransport, SchemaValidation, SubjectStrategy, TopicConfig};
+pub use topic::{
+    AcksMode, MinInSync, ReplicationTransport, SchemaValidation, SkipHistory, SubjectStrategy, TopicConfig,
+};
 pub use values::{ReplicaSelector, SecurityProtocol, Values};

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use milena_crds::{configs, configs::Config, partition::PartitionState};
-use milena_records::{Codec, Compression, TimestampType};
+use milena_records::{Codec, Compression, TimestampType, deletion};
 use milena_storage::{LogConfig, TierConfig};
 
 use super::{
@@ -41,6 +41,8 @@ pub struct TopicConfig {
     pub schemas: Option<SchemaValidation>,
     /// The tiered storage config.
     pub tier: TierConfig,
+    /// Which new replicas skip the records that the bucket has. `Never` if the topic does not qualify.
+    pub skip_history: SkipHistory,
     /// How records travel between zones.
     pub transport: ReplicationTransport,
     /// The config of the local log.
@@ -78,6 +80,7 @@ impl TopicConfig {
             ),
             schemas: settings.schema_validation(),
             tier: settings.tier(),
+            skip_history: if cleans("compact") { SkipHistory::Never } else { settings.skip_history() },
             transport: ReplicationTransport::resolve(broker, own),
             log: LogConfig {
                 segment_bytes: settings.get("segment.bytes"),
@@ -118,6 +121,17 @@ pub enum AcksMode {
     Durable,
     /// Only `flush.messages` makes a write wait for a sync, and `acks=1` waits only for the leader.
     Kafka,
+}
+
+/// The value of `milena.replica.skip.history`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SkipHistory {
+    /// Every new replica copies the whole local log.
+    Never,
+    /// The replicas that a join, a drain or a requested reassignment adds skip history.
+    Moves,
+    /// Replicas that are rebuilt from an empty log skip history too.
+    MovesAndRebuilds,
 }
 
 /// A topic's schema validation config. `None` disables validation for the key or the value.
@@ -217,6 +231,20 @@ impl Effective<'_> {
         }
     }
 
+    fn skip_history(&self) -> SkipHistory {
+        let tier = self.tier();
+        let may_shorten = deletion::may_shorten_log(tier.local_retention_ms, self.get("retention.ms"))
+            || deletion::may_shorten_log(tier.local_retention_bytes, self.get("retention.bytes"));
+        if !tier.copies() || !may_shorten {
+            return SkipHistory::Never;
+        }
+        match self.get::<String>("milena.replica.skip.history").trim() {
+            "moves" => SkipHistory::Moves,
+            "moves-and-rebuilds" => SkipHistory::MovesAndRebuilds,
+            _ => SkipHistory::Never,
+        }
+    }
+
     /// Returns the codec to store batches with. Returns `None` for `producer` or an unknown name, which keeps
     /// the producer's codec.
     fn codec(&self) -> Option<Codec> {
@@ -265,6 +293,35 @@ mod tests {
             |pairs: &[(&str, &str)]| pairs.iter().map(|(n, v)| ((*n).to_owned(), (*v).into())).collect();
         let broker = BrokerConfig::new(Values::new(config(broker)).unwrap());
         TopicConfig::resolve(&broker, &config(own))
+    }
+
+    #[test]
+    fn only_topics_with_a_lower_local_retention_skip_history() {
+        const HOURS: (&str, &str) = ("local.retention.ms", "7200000");
+        for (own, expected) in [
+            (&[HOURS][..], SkipHistory::Moves),
+            (&[HOURS, ("retention.ms", "-1")], SkipHistory::Moves),
+            (&[("local.retention.bytes", "1000")], SkipHistory::Moves),
+            (&[HOURS, ("milena.replica.skip.history", "moves-and-rebuilds")], SkipHistory::MovesAndRebuilds),
+            (&[], SkipHistory::Never),
+            (&[("retention.ms", "-1"), ("retention.bytes", "1000")], SkipHistory::Never),
+            (&[HOURS, ("retention.ms", "7200000")], SkipHistory::Never),
+            (&[HOURS, ("cleanup.policy", "compact,delete")], SkipHistory::Never),
+            (&[HOURS, ("remote.storage.enable", "false")], SkipHistory::Never),
+            (&[HOURS, ("remote.log.copy.disable", "true")], SkipHistory::Never),
+            (&[HOURS, ("milena.replica.skip.history", "never")], SkipHistory::Never),
+        ] {
+            assert_eq!(
+                resolve(&[("log.remote.storage.enable", "true")], own).skip_history,
+                expected,
+                "{own:?}"
+            );
+        }
+        let own = [HOURS, ("remote.storage.enable", "true")];
+        assert_eq!(
+            resolve(&[("milena.replica.skip.history", "never")], &own).skip_history,
+            SkipHistory::Never
+        );
     }
 
     #[test]

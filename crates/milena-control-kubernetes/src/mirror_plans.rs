@@ -153,6 +153,7 @@ mod tests {
             mirror: Some("old".into()),
             origin: None,
             remote: Default::default(),
+            moves: Default::default(),
         }));
         Arc::new(image)
     }

@@ -3,6 +3,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
+    str::FromStr,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -15,7 +16,7 @@ use milena_crds::{
     deleted::DeletedTopic,
     mirror::MirrorPlans,
     names::is_internal,
-    partition::{PartitionKey, PartitionState, RemoteState},
+    partition::{MoveRecord, PartitionKey, PartitionState, RemoteState},
     topic::MAX_PARTITIONS,
     zones::{RangesByZone, Zones},
 };
@@ -36,6 +37,7 @@ pub struct Assembler {
     topics: HashMap<Uuid, TopicEntry>,
     states: HashMap<Uuid, BTreeMap<i32, PartitionState>>,
     remote: BTreeMap<PartitionKey, RemoteState>,
+    moves: BTreeMap<PartitionKey, MoveRecord>,
     /// Last contents of each KafkaPartitions object, for computing what an update changes.
     objects: HashMap<String, PartitionsEntry>,
     /// Value of the KafkaCluster annotation with which an administrator announces that etcd was restored from
@@ -246,7 +248,8 @@ impl Assembler {
                 }
             }
         }
-        self.update_remote(&old.spec.remote, &new.spec.remote, &mut touched);
+        update_entries(&mut self.remote, &old.spec.remote, &new.spec.remote, &mut touched);
+        update_entries(&mut self.moves, &old.spec.moves, &new.spec.moves, &mut touched);
         for id in old.deleted.difference(&new.deleted) {
             self.image.deleted.remove(id);
         }
@@ -259,24 +262,6 @@ impl Assembler {
         self.objects.insert(name, new);
         for id in touched {
             self.rebuild(id);
-        }
-    }
-
-    /// Applies a KafkaPartitions object's changed `remote` entries, which say whether a partition has records
-    /// in object storage. Adds the affected topics to `touched`.
-    fn update_remote(
-        &mut self,
-        old: &BTreeMap<String, String>,
-        new: &BTreeMap<String, String>,
-        touched: &mut BTreeSet<Uuid>,
-    ) {
-        for name in old.keys().chain(new.keys()).filter(|name| old.get(*name) != new.get(*name)) {
-            let Ok(key) = name.parse::<PartitionKey>() else { continue };
-            match new.get(name).and_then(|text| text.parse().ok()) {
-                Some(state) => self.remote.insert(key, state),
-                None => self.remote.remove(&key),
-            };
-            touched.insert(key.topic_id);
         }
     }
 
@@ -320,6 +305,14 @@ impl Assembler {
                 .range(key(0)..=key(i32::MAX))
                 .map(|(key, state)| (key.partition, *state))
                 .collect(),
+            moves: self
+                .moves
+                .range(key(0)..=key(i32::MAX))
+                .filter(|(key, record)| {
+                    states.get(&key.partition).is_some_and(|state| record.is_running_in(state))
+                })
+                .map(|(key, record)| (key.partition, record.clone()))
+                .collect(),
             // A mirrored topic belongs to its mirror until the cutover, even if someone removes the mirror
             // annotation from the KafkaTopic. In that case, take the mirror's name from the partition states.
             mirror: named.mirror.clone().or_else(|| states.values().find_map(|state| state.mirror.clone())),
@@ -333,6 +326,23 @@ impl Assembler {
         if self.image.topic_by_id(id).map(AsRef::as_ref) != Some(&topic) {
             self.image.put_topic(Arc::new(topic));
         }
+    }
+}
+
+/// Applies the changes of a KafkaPartitions object's map by partition to `parsed`. Adds the affected topics to `touched`.
+fn update_entries<T: FromStr>(
+    parsed: &mut BTreeMap<PartitionKey, T>,
+    old: &BTreeMap<String, String>,
+    new: &BTreeMap<String, String>,
+    touched: &mut BTreeSet<Uuid>,
+) {
+    for name in old.keys().chain(new.keys()).filter(|name| old.get(*name) != new.get(*name)) {
+        let Ok(key) = name.parse::<PartitionKey>() else { continue };
+        match new.get(name).and_then(|text| text.parse().ok()) {
+            Some(value) => parsed.insert(key, value),
+            None => parsed.remove(&key),
+        };
+        touched.insert(key.topic_id);
     }
 }
 

@@ -18,7 +18,7 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use milena_cluster_protocol::usage::{Origin, Response};
 use milena_crds::balance::Balance;
 use milena_crds::names;
-use milena_crds::partition::PartitionKey;
+use milena_crds::partition::{MoveCause, PartitionKey};
 
 use crate::broker::Liveness;
 use crate::chunks::Chunks;
@@ -408,7 +408,8 @@ impl ClusterView<'_> {
         let (chunk, state) = self.chunks.find(choice.key)?;
         // If the replica list already equals the move's target, only a leader election is needed.
         if state.target() != choice.partition.replicas {
-            reassign(chunk, choice.key, &state, &choice.partition.replicas, writes).ok()?;
+            reassign(chunk, choice.key, &state, &choice.partition.replicas, MoveCause::Balancing, writes)
+                .ok()?;
         }
         let topic =
             self.owners(choice.key.topic_id).next().map(|object| object.topic_name()).unwrap_or_default();

@@ -10,7 +10,7 @@ use milena_crds::KafkaTopic;
 use milena_crds::moves::Moves;
 use milena_crds::names;
 use milena_crds::own_replicas::OwnReplicas;
-use milena_crds::partition::{PartitionKey, PartitionState};
+use milena_crds::partition::{MoveCause, PartitionKey, PartitionState};
 use milena_reasons::Reason;
 use uuid::Uuid;
 
@@ -128,7 +128,7 @@ impl TopicPlacer<'_> {
         {
             return Err(format!("broker {other} does not exist"));
         }
-        reassign(there.chunk, PartitionKey { topic_id, partition }, state, target, writes)
+        reassign(there.chunk, PartitionKey { topic_id, partition }, state, target, MoveCause::Request, writes)
     }
 
     /// Adds or removes replicas so that each partition has `wanted` replicas. Skips the partitions in
@@ -191,7 +191,8 @@ impl TopicPlacer<'_> {
         for ((there, state), partition) in changing.into_iter().zip(partitions) {
             // Ignore a failure to start the reassignment. It is tried again when the partition's state
             // changes.
-            let _ = reassign(there.chunk, key(there.partition), state, &partition.replicas, writes);
+            let cause = MoveCause::ReplicationFactor;
+            let _ = reassign(there.chunk, key(there.partition), state, &partition.replicas, cause, writes);
         }
         Ok(())
     }
@@ -227,11 +228,14 @@ pub(crate) fn reassign(
     key: PartitionKey,
     state: &PartitionState,
     target: &[i32],
+    cause: MoveCause,
     writes: &mut Writes<'_>,
 ) -> Result<bool, String> {
     let next = state.reassign(target).map_err(|error| error.to_string())?;
     if !writes.has_changed(chunk, key) && !writes.is_held(chunk, key) {
         writes.put(chunk, key, &next);
+        let now_ms = writes.now.as_millisecond();
+        writes.object(chunk).record_move(key, &next, cause, now_ms);
     }
     Ok(true)
 }

@@ -162,7 +162,7 @@ impl Reassignments {
         });
         self.plan(&mut job, view, writes.now);
         if let (Phase::Moving, Some(queue)) = (&job.phase, &mut job.queue) {
-            queue.start_moves(view, &mut self.usage, &mut self.departures, writes);
+            queue.start_moves(view, job.basis.scope.cause(), &mut self.usage, &mut self.departures, writes);
             if queue.is_empty() {
                 job.phase = match (queue.is_outdated, job.basis.scope.drain) {
                     (true, _) => Phase::Waiting(writes.now),

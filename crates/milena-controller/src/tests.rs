@@ -18,6 +18,7 @@ mod lease;
 mod load_balancing;
 mod log_comparison;
 mod mirrors;
+mod move_causes;
 mod move_elections;
 mod moves;
 mod paused;

@@ -163,10 +163,14 @@ impl<'a> Writes<'a> {
             self.object(*chunk);
         }
         let chunks = self.chunks;
-        let write = |(chunk, spec): (u32, KafkaPartitionsSpec)| {
+        let write = |(chunk, mut spec): (u32, KafkaPartitionsSpec)| {
             let there = chunks.objects().get(&chunk);
             let create = there.is_none() || absent.contains(&chunk);
-            (create || there != Some(&spec)).then_some(ChunkWrite { chunk, create, spec })
+            if !create && there == Some(&spec) {
+                return None;
+            }
+            spec.remove_ended_moves();
+            Some(ChunkWrite { chunk, create, spec })
         };
         self.objects.into_iter().filter_map(write).collect()
     }

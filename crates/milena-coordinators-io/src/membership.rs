@@ -191,6 +191,7 @@ mod tests {
             mirror: None,
             origin: None,
             remote: Default::default(),
+            moves: Default::default(),
             id: leads(4).topic_id,
             name: TRANSACTIONS_TOPIC.into(),
             config: Default::default(),

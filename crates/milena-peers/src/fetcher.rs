@@ -78,7 +78,7 @@ pub(crate) struct Fetcher {
     rebuilt: Vec<u8>,
     /// Time of the last frame sent to the leader.
     last_sent_at: Instant,
-    /// Partitions (by slot number) that must be flushed before they fetch more.
+    /// Partitions (by slot number) that must be flushed, or load their producer state, before they fetch more.
     flushing: HashSet<u32>,
     /// Partitions (by their number in the session) whose next fetch waits for the follower replication
     /// throttle or for `catch_up`.
@@ -88,7 +88,7 @@ pub(crate) struct Fetcher {
     lagging: LaggingPartitions,
     /// The number of copy sources in the last heartbeat of this session.
     reported_sources: Option<u32>,
-    /// Wakes the fetcher when a partition's log has been flushed to disk.
+    /// Wakes the fetcher when a partition in `flushing` may continue.
     flushed: Arc<Waiter>,
 }
 
@@ -348,6 +348,11 @@ impl Fetcher {
             let Some(one) = self.followed.get_mut(&number) else { continue };
             if one.partition.waits_for_disk(&self.flushed) {
                 one.expect_next_response();
+                self.flushing.insert(number);
+                continue;
+            }
+            if one.partition.waits_for_producer_state(&self.flushed) {
+                self.lagging.remove(number);
                 self.flushing.insert(number);
                 continue;
             }

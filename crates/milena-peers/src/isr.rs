@@ -292,6 +292,7 @@ mod tests {
                 mirror: None,
                 origin: None,
                 remote: Default::default(),
+                moves: Default::default(),
             };
             let mut image = ClusterImage::default();
             image.put_topic(Arc::new(topic));

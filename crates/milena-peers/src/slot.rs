@@ -39,9 +39,6 @@ pub(super) struct Slot {
     sent: VecDeque<i64>,
     /// The high watermark and log start offset last sent to the follower.
     sent_offsets: (i64, i64),
-    /// Whether the follower is rebuilding the replica: its log started empty, and it has not been in the ISR
-    /// since.
-    is_rebuilding: bool,
     /// Tracks how much the log grows while the follower copies it. These newly produced bytes may be sent in
     /// addition to the replication throttle rate.
     pub(super) growth: Growth,
@@ -89,7 +86,6 @@ impl Slot {
             state,
             sent,
             sent_offsets,
-            is_rebuilding: false,
             growth: Growth::default(),
             direct_until: 0,
             counters: None,
@@ -154,7 +150,7 @@ impl Slot {
 
     /// Records that the follower is copying the whole log.
     pub(super) fn mark_full_copy(&mut self) {
-        self.is_rebuilding = true;
+        self.follower_slot.set_rebuilding(true);
     }
 
     /// Returns which replication throttle applies to this follower, if any.
@@ -171,7 +167,7 @@ impl Slot {
         // whenever a broker may have lost data. After a restart with an empty disk, the ISR may still list
         // the old generation.
         if state.in_isr(follower.broker) == Some(follower.generation) {
-            self.is_rebuilding = false;
+            self.follower_slot.set_rebuilding(false);
             return None;
         }
         if partition.config().throttled_leaders.has(self.index, partition.member().broker) {
@@ -180,7 +176,7 @@ impl Slot {
         // Do not throttle the rebuild of a replica while the ISR is smaller than `min.insync.replicas`.
         // `acks=all` writes fail until the copy completes, which hurts clients more than the copy's traffic.
         let can_wait = || partition.spare_in_sync().is_some_and(|spare| spare >= 0);
-        if !(state.adding.contains(&follower.broker) || (self.is_rebuilding && can_wait())) {
+        if !(state.adding.contains(&follower.broker) || (self.follower_slot.is_rebuilding() && can_wait())) {
             return None;
         }
         let reader = partition.reader();

@@ -40,6 +40,21 @@ pub fn may_drop_uploaded(uploaded_bytes: u64, found_bytes: Option<u64>) -> bool 
     found_bytes.is_some_and(|found| found >= uploaded_bytes)
 }
 
+/// Age up to which records stay on disk when a log is shortened for a new replica, in milliseconds.
+pub const SHORTENED_LOG_KEEPS_MS: i64 = 120_000;
+
+/// Returns whether a local retention limit is below the total limit. The topic's owner has then accepted that older
+/// records are only in the bucket, so its logs may be shortened for a new replica.
+pub fn may_shorten_log(local_limit: i64, total_limit: i64) -> bool {
+    local_limit >= 0 && (total_limit < 0 || local_limit < total_limit)
+}
+
+/// Returns the start offset of a log that is shortened for a new replica. It keeps the records from `recent_from` on,
+/// and those that are not uploaded (rule 18).
+pub fn shortened_log_start(recent_from: i64, uploaded_to: i64) -> i64 {
+    recent_from.min(uploaded_to)
+}
+
 /// Returns whether an object that no manifest lists any longer may be deleted (rules 19 and 23).
 pub fn may_delete_object(delete_at_ms: i64, in_restore_point: bool, now_ms: i64) -> bool {
     delete_at_ms <= now_ms && !in_restore_point

@@ -61,9 +61,13 @@ impl Partition {
         // Before handling the fetch, tell the replication state machine the current log end offset. A
         // concurrent append may not have done so yet, although the follower has already fetched its records.
         let moved = self.report_end_offsets(&mut replica, &reader);
+        let known_end = replica.leader().and_then(|leader| leader.follower_end(fetch.replica.broker));
         let served =
             replica.fetch_with_committed(fetch, committed, &DiskLogView(&reader), clock::steady_ms());
         self.publish(&replica, moved || served.moved);
+        if known_end.is_none_or(|end| end <= reader.log_start_offset()) {
+            self.note_early_fetch();
+        }
         let is_outdated = matches!(served.answer, LeaderResponse::Refused(Refusal::HigherEpoch { .. }));
         if is_outdated && replica.leader().is_none() {
             warn!(partition = %self.name(), epoch = fetch.leader_epoch, "a follower has a newer leader epoch; giving up leadership");
@@ -247,6 +251,7 @@ impl Partition {
             }
             FollowerStep::StartAt(offset) => {
                 info!(partition = %self.name(), offset, "resetting the log to the leader's log start offset");
+                self.mark_if_skipping(log);
                 // The leader may have lost its first segment. Its next response says whether a deletion is the cause.
                 log.truncate_fully_and_start_at(offset, now_ms).map(|()| log.mark_start_unconfirmed())
             }

@@ -68,6 +68,8 @@ pub struct FollowerSlot {
     follower: i32,
     /// The log start offset that the follower last reported.
     log_start: AtomicI64,
+    /// Whether the follower is rebuilding the replica: its log started empty, and it has not been in the ISR since.
+    is_rebuilding: AtomicBool,
     state: AtomicU8,
     signal: Arc<Signal>,
 }
@@ -76,12 +78,29 @@ impl FollowerSlot {
     /// Creates the entry for one partition in the replication session between this leader and the broker
     /// `follower`. `slot` is the number that the follower has assigned to the partition in that session.
     pub fn new(slot: u32, follower: i32, signal: Arc<Signal>) -> FollowerSlot {
-        FollowerSlot { slot, follower, log_start: AtomicI64::new(-1), state: AtomicU8::new(IDLE), signal }
+        FollowerSlot {
+            slot,
+            follower,
+            log_start: AtomicI64::new(-1),
+            is_rebuilding: AtomicBool::new(false),
+            state: AtomicU8::new(IDLE),
+            signal,
+        }
     }
 
     /// Records the follower's log start offset.
     pub fn begins_at(&self, log_start: i64) {
         self.log_start.store(log_start, Ordering::Release);
+    }
+
+    /// Returns whether the follower's log started empty, and has not been in the ISR since.
+    pub fn is_rebuilding(&self) -> bool {
+        self.is_rebuilding.load(Ordering::Relaxed)
+    }
+
+    /// Sets the result of [`FollowerSlot::is_rebuilding`].
+    pub fn set_rebuilding(&self, is_rebuilding: bool) {
+        self.is_rebuilding.store(is_rebuilding, Ordering::Relaxed);
     }
 
     /// Signals new records or a role change, and wakes the session unless it was already woken.
@@ -136,6 +155,16 @@ impl FollowerSlots {
         let list = self.list.lock();
         let its = list.iter().filter_map(Weak::upgrade).filter(|slot| slot.follower == follower);
         its.map(|slot| slot.log_start.load(Ordering::Acquire)).max().unwrap_or(-1)
+    }
+
+    /// Returns the followers that rebuild their replicas.
+    pub(crate) fn rebuilding(&self) -> Vec<i32> {
+        let list = self.list.lock();
+        list.iter()
+            .filter_map(Weak::upgrade)
+            .filter(|slot| slot.is_rebuilding())
+            .map(|slot| slot.follower)
+            .collect()
     }
 
     /// Calls `action` on this partition's [`FollowerSlot`] in every replication session, for example to signal

@@ -45,6 +45,7 @@ mod recovery_reports;
 mod remote;
 mod role;
 mod scanner;
+mod skip_history;
 mod state_changes;
 mod sync;
 #[cfg(any(test, feature = "testing"))]
@@ -72,6 +73,7 @@ pub use read::{FetchFrom, Fetched, FoundOffset, MOST_IN_MEMORY, Reach, ReadLimit
 pub use recovery::{HistorySource, Recovery};
 pub use recovery_reports::{AbortedByRecovery, RecoveryReport};
 pub use scanner::ReplicaScanner;
+pub use skip_history::LogCopy;
 pub use state_changes::ChangeScanner;
 pub use traffic::{Traffic, TrafficRates};
 pub use transport::{BatchReference, ObjectBytes, ObjectRange, TransportObject};

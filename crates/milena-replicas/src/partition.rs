@@ -34,6 +34,7 @@ use super::{
     overtaking::EarlyBatches,
     recovery::RecoveryState,
     remote::Remote,
+    skip_history::SkipState,
     state_changes::ChangeEntry,
     transport::TransportState,
     waiters::Waiters,
@@ -91,7 +92,7 @@ pub struct Partition {
     /// The runs of batches without records that consumers have recently read. Other logs need no lock.
     pub(super) empty_runs: OnceLock<Mutex<EmptyRuns>>,
     pub(super) waiters: Waiters,
-    /// Requests that wait for a flush.
+    /// Requests that wait for a flush, and the fetcher if it waits for the producer state.
     pub(super) flush_waiters: Waiters,
     /// Consumer fetches, which wait for the high watermark, and periodic tasks that skip idle replicas.
     pub(super) watchers: Watchers,
@@ -114,6 +115,7 @@ pub struct Partition {
     /// What this replica knows about whether the partition has tiered records in the bucket.
     pub(super) remote: Remote,
     pub(super) recovery: RecoveryState,
+    pub(super) skip: SkipState,
     pub(super) transport: TransportState,
 }
 
@@ -154,6 +156,7 @@ impl Partition {
             myself: OnceLock::new(),
             doubts: Doubts::of(&log),
             recovery: RecoveryState::of(&log),
+            skip: SkipState::of(&log),
             log: DiskMutex::new(Some(log)),
             replica: Mutex::new(TrackedReplica::new(Replica::new(me, remembered, false))),
             change_entry: Mutex::new(None),

@@ -22,6 +22,7 @@ impl Partition {
 
     fn apply_state(&self, log: &mut Log, state: &PartitionState, source: Source) {
         self.clear_rebuilding(log, state);
+        self.clear_skipped(log, state);
         log.note_high_watermark(self.high_watermark());
         let mut replica = self.replica.lock();
         let (reader, config) = (self.reader(), self.config());

@@ -204,6 +204,10 @@ impl LocalLog for Partition {
         }
     }
 
+    fn may_shorten_to(&self, offset: i64) -> bool {
+        self.skippable_copy().is_some_and(|(_, copied_to)| copied_to < offset)
+    }
+
     fn go_on_from(&self, leader_epoch: i32, log_end: i64, offset: i64) -> bool {
         let go_on = |log: &mut Log| {
             let reset = |log: &mut Log| log.truncate_fully_and_start_at(offset, clock::now_ms());

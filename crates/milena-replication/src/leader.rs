@@ -339,6 +339,28 @@ impl Leader {
         others.map(|id| self.follower_end(*id).unwrap_or(self.start)).min()
     }
 
+    /// Returns the slowest follower that copies the log, with its log end offset, if the log may be shortened for such
+    /// followers (safety rule 25). Every other follower must be in sync.
+    ///
+    /// Each of them must have copied a record since `log_start`. That proves that it runs, and it lets the follower
+    /// tell a shortened log from a log that started later all along.
+    pub fn slowest_copy(&self, is_copying: impl Fn(i32) -> bool, log_start: i64) -> Option<(Member, i64)> {
+        let mut slowest: Option<(Member, i64)> = None;
+        for broker in self.state.replicas.iter().copied().filter(|id| *id != self.me) {
+            let position = self.follower(broker).filter(|position| position.fresh && !position.stuck)?;
+            if self.state.in_isr(broker) == Some(position.generation) {
+                continue;
+            }
+            if !is_copying(broker) || position.log_end <= log_start {
+                return None;
+            }
+            if slowest.is_none_or(|(_, log_end)| position.log_end < log_end) {
+                slowest = Some((Member { broker, generation: position.generation }, position.log_end));
+            }
+        }
+        slowest
+    }
+
     /// Returns the log end offset that a follower reported in this epoch, with any log generation.
     pub fn follower_end(&self, broker: i32) -> Option<i64> {
         self.follower(broker).map(|position| position.log_end)

@@ -901,6 +901,7 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "A follower that has been both unresponsive and behind for this long is removed from the ISR if \
          min.insync.replicas replicas remain in it. Otherwise replica.lag.time.max.ms applies.",
     ),
+    default_of!("milena.replica.skip.history", "milena.replica.skip.history"),
     default_of!("milena.replication.transport", "milena.replication.transport"),
     setting(
         "milena.replication.transport.linger.ms",

@@ -185,6 +185,16 @@ pub const TOPIC_SETTINGS: &[Setting] = &[
     .from(&[same("milena.acks.mode")])
     .internal(),
     setting(
+        "milena.replica.skip.history",
+        SettingType::Enum(&["moves", "moves-and-rebuilds", "never"]),
+        "moves",
+        "When a new replica skips the records that the bucket has. The partition then keeps only its last 2 minutes \
+         on disk. `moves` covers new brokers, drains and requested reassignments, and `moves-and-rebuilds` also \
+         replaced volumes. Applies only to tiered, uncompacted topics whose local retention is below their retention.",
+    )
+    .from(&[same("milena.replica.skip.history")])
+    .internal(),
+    setting(
         "milena.replication.transport",
         SettingType::Enum(&["direct", "object-storage"]),
         "direct",

@@ -56,7 +56,7 @@ const SITES: &[(&str, usize, Grounds)] = &[
     (
         "crates/milena-archive/src/tier/keeper.rs",
         4,
-        Asks(&["retention_start_ms", "may_expire", "may_trim", "may_drop_uploaded"]),
+        Asks(&["retention_start_ms", "may_expire", "may_trim", "may_drop_uploaded", "shortened_log_start"]),
     ),
     ("crates/milena-archive/src/tier/pins.rs", 1, Asks(&["may_delete_tail"])),
     ("crates/milena-archive/src/tier/recover.rs", 4, Follows("a more complete history (rule 20)")),

@@ -84,6 +84,7 @@ impl Fixture {
             replicas: Some(1),
             partitions: vec![Some(state.parse().unwrap()); partitions],
             remote: Default::default(),
+            moves: Default::default(),
             mirror: None,
             origin: None,
         }));

@@ -271,6 +271,14 @@ spec:
                     - kafka
                     maxLength: 32767
                     type: string
+                  milena.replica.skip.history:
+                    description: 'When a new replica skips the records that the bucket has. The partition then keeps only its last 2 minutes on disk. `moves` covers new brokers, drains and requested reassignments, and `moves-and-rebuilds` also replaced volumes. Applies only to tiered, uncompacted topics whose local retention is below their retention. Default: moves.'
+                    enum:
+                    - moves
+                    - moves-and-rebuilds
+                    - never
+                    maxLength: 32767
+                    type: string
                   milena.replication.transport:
                     description: 'How records travel between zones: from broker to broker (`direct`), or through the cluster''s bucket (`object-storage`), which avoids cross-zone charges and adds several hundred milliseconds of latency. Default: direct.'
                     enum:

@@ -14,14 +14,14 @@ use milena_control::cluster::{ClusterImage, OBJECT_STORAGE};
 use milena_crds::{partition::PartitionKey, schemas_topic};
 use milena_node::{file_remover::FileRemover, node::Node, retention};
 use milena_replicas::{Partition, ReplicaScanner, clock};
-use milena_storage::{TierConfig, clock::trusted_now_ms};
+use milena_storage::{Log, TierConfig, clock::trusted_now_ms};
 use tokio::{
     task::{JoinHandle, block_in_place, yield_now},
     time::{MissedTickBehavior, interval, sleep, timeout},
 };
 use tracing::{debug, info, warn};
 
-use super::{Storage, epochs::skip_leader_epochs, find_origin, roll};
+use super::{Storage, epochs::skip_leader_epochs, find_origin, roll, shorten::Shortener};
 
 /// Interval between checks of whether the changed replicas have a segment to roll or upload.
 const TICK: Duration = Duration::from_millis(500);
@@ -71,6 +71,8 @@ struct WatchedReplica {
     sealed: (i64, bool),
     /// Base offset of the active segment, and the time at which that segment was first seen to be non-empty.
     filled: Option<(i64, Instant)>,
+    /// Whether the log may be shortened for a new replica.
+    may_shorten: bool,
     /// The task that loads producer state from the bucket, with the number of log truncations at the time it
     /// was started. The task is `None` if the local log already has all producer state. A truncation discards
     /// the loaded state, so the task starts again when the number changes.
@@ -206,6 +208,7 @@ impl WatchedReplica {
             config: replica.config(),
             sealed: (0, true),
             filled: None,
+            may_shorten: false,
             producers: None,
         }
     }
@@ -255,6 +258,10 @@ impl WatchedReplica {
         let base_offset = reader.active_segment().base_offset;
         let sealed = (base_offset, base_offset <= reader.last_stable_offset(replica.high_watermark()));
         if std::mem::replace(&mut self.sealed, sealed) != sealed {
+            self.archived.wake_keeper();
+        }
+        let may_shorten = replica.skippable_copy().is_some();
+        if std::mem::replace(&mut self.may_shorten, may_shorten) != may_shorten {
             self.archived.wake_keeper();
         }
         let truncations = reader.truncations();
@@ -319,10 +326,15 @@ async fn tier_partition(
     let mut keeper = Keeper::new(archived.clone(), replica.clone(), leader_epoch);
     let (mut waits, mut has_failed) = (RETRY_WAITS.build(), false);
     let mut changed_waits = INTERRUPTED_RETRY_WAITS.build();
+    let mut shortener = Shortener::default();
     loop {
         // The future is boxed, so that an idle partition uses little memory.
-        let round = Box::pin(async { keeper.run_round(&policy(&node, &storage, &replica)).await }).await;
-        match round {
+        let round = Box::pin(async {
+            let mut policy = policy(&node, &storage, &replica);
+            shortener.apply(&node.view().image, &replica, &mut policy);
+            keeper.run_round(&policy).await
+        });
+        match round.await {
             Ok(has_more) => {
                 changed_waits = INTERRUPTED_RETRY_WAITS.build();
                 if std::mem::take(&mut has_failed) {
@@ -391,6 +403,7 @@ fn policy(node: &Node, storage: &Storage, replica: &Partition) -> Policy {
         log,
         tier: if is_short_of_room { in_a_hurry } else { topic.tier },
         all_read_bucket: node.view().image.features().level(OBJECT_STORAGE) > 0 && !keeps_local,
+        shorten_to: None,
         delete_delay_ms: broker.remote_delete_delay_ms,
         moments_ms: broker.backup_retention_ms,
         copies_borrowed: storage.is_restored(),
@@ -401,17 +414,26 @@ fn policy(node: &Node, storage: &Storage, replica: &Partition) -> Policy {
 }
 
 /// Loads the state of the producers that wrote before `offset` from the bucket, and adds it to the log's
-/// producer state. Appends continue during the load, and treat those producers as new until it finishes.
-async fn load_earlier_producers(replica: Arc<Partition>, archived: Arc<ArchivedLog>, offset: i64) {
+/// producer state. Appends continue during the load, and treat those producers as new until it finishes. Only a
+/// follower that has skipped history waits.
+async fn load_earlier_producers(replica: Arc<Partition>, archived: Arc<ArchivedLog>, mut offset: i64) {
     for wait in RETRY_WAITS.build() {
         match archived.read_producers_before(offset).await {
             Ok(None) if replica.may_have_remote_records() => {}
             Ok(snapshot) => {
                 let snapshot = snapshot.unwrap_or_default();
-                block_in_place(|| {
-                    replica.with_log(|log| log.add_earlier_producers(&snapshot, clock::now_ms()))
-                });
-                return;
+                let add = |log: &mut Log| {
+                    // The log may have restarted at a later offset, for which this snapshot lacks producers.
+                    if log.lacks_producers_before() == Some(offset) {
+                        log.add_earlier_producers(&snapshot, clock::now_ms());
+                    }
+                    log.lacks_producers_before()
+                };
+                let Some(lacking) = block_in_place(|| replica.with_log(add)).flatten() else {
+                    replica.announce_change();
+                    return;
+                };
+                offset = lacking;
             }
             Err(error) => {
                 debug!(partition = %replica.name(), %error, "failed to read producer state from the bucket; retrying")

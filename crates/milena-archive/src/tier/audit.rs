@@ -10,6 +10,7 @@ use std::{
     time::Duration,
 };
 
+use futures::future::try_join_all;
 use milena_records::deletion;
 use tokio::time::Instant;
 use tracing::error;
@@ -28,6 +29,8 @@ use crate::{
     pages::PageKind,
 };
 
+/// Number of a partition's objects that are checked at once. A move waits for the check of a whole local log.
+const CONCURRENT_CHECKS: usize = 8;
 /// The audit state of one partition.
 #[derive(Default)]
 pub(super) struct AuditState {
@@ -133,13 +136,20 @@ impl Keeper {
         let (mut manifest, store) =
             (manifest.clone(), PageStore::uncached(&self.log.archive.bucket, self.log.folder));
         store.load(&mut manifest, |page| page.overlaps(&offsets)).await?;
+        let mut objects = Vec::new();
         for segment in manifest.segments_from(offsets.start) {
             if segment.start.max(offsets.start) >= offsets.end {
                 break;
             }
-            let name = self.log.folder.segment(segment.id);
-            if segment.origin.is_none() && !self.has_object(&name, object_bytes(segment)).await? {
-                return Ok(Some(name));
+            if segment.origin.is_none() {
+                objects.push((self.log.folder.segment(segment.id), object_bytes(segment)));
+            }
+        }
+        for chunk in objects.chunks(CONCURRENT_CHECKS) {
+            let checks: Vec<_> = chunk.iter().map(|(name, bytes)| self.has_object(name, *bytes)).collect();
+            let found = try_join_all(checks).await?;
+            if let Some(((name, _), _)) = chunk.iter().zip(found).find(|(_, is_found)| !is_found) {
+                return Ok(Some(name.clone()));
             }
         }
         Ok(None)

@@ -55,6 +55,9 @@ pub trait LocalLog: Send + Sync {
     /// Deletes the records below `offset` from the disks of all replicas, provided that this replica leads in
     /// `leader_epoch`.
     fn drop_below(&self, leader_epoch: i32, offset: i64);
+    /// Returns whether a new replica would skip records if the log started at `offset`, and may do so now (safety
+    /// rule 25).
+    fn may_shorten_to(&self, offset: i64) -> bool;
     /// Discards all local records and sets the log start and end offsets to `offset`. Does nothing unless
     /// this replica leads in `leader_epoch` and the log still ends at `log_end`. Returns whether the log was
     /// reset.
@@ -394,8 +397,8 @@ impl Keeper {
         Ok(())
     }
 
-    /// Deletes the local records that the manifest lists and that exceed local retention (safety rule 18),
-    /// after confirming that the bucket has them now (safety rule 25).
+    /// Deletes the local records that the manifest lists and that exceed local retention or that a new replica
+    /// skips (safety rule 18), after confirming that the bucket has them now (safety rule 25).
     async fn drop_local(&mut self, policy: &Policy) -> Result<(), TierError> {
         let (manifest, reader) = (self.manifest()?, self.local.reader());
         if manifest.end() <= reader.log_start_offset() || self.log.waits_for_restore_point() {
@@ -409,6 +412,9 @@ impl Keeper {
         let from = reader.log_start_offset();
         let sealed = run_blocking(|| reader.sealed_segments(from, expired_to_ms))?;
         let start = plan::local_start(&manifest, &sealed, reader.active_segment().bytes, policy);
+        let shortened = plan::shortened_start(&manifest, policy)
+            .filter(|offset| *offset > start && self.local.may_shorten_to(*offset));
+        let start = shortened.unwrap_or(start);
         let start = if remote.allows_tiering(self.leader_epoch) { start } else { manifest.start };
         if start <= from {
             return Ok(());
@@ -421,8 +427,9 @@ impl Keeper {
         if self.has_stored_manifest() {
             self.confirm_manifest().await?;
         }
-        // A user may have discarded the records in the bucket during these requests.
-        if self.local.remote() != remote {
+        // During these requests, a user may have discarded the records in the bucket, or a replica may have failed.
+        if self.local.remote() != remote || shortened.is_some_and(|offset| !self.local.may_shorten_to(offset))
+        {
             return Err(TierError::Changed);
         }
         run_blocking(|| self.local.drop_below(self.leader_epoch, start));

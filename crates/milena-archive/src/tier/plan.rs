@@ -32,6 +32,8 @@ pub struct Policy {
     /// Whether readers may depend on the bucket, which every potential leader must be able to read (rule 18).
     /// If not, uploaded records stay on disk, and no segment in the bucket is compacted or merged.
     pub all_read_bucket: bool,
+    /// The offset below which local records are deleted early, so that a new replica can skip them (rule 25).
+    pub shorten_to: Option<i64>,
     /// Delay between the removal of an object from the manifest and its deletion, in milliseconds.
     pub delete_delay_ms: i64,
     /// How long restore points are kept, in milliseconds. Segments that were uploaded within this time are
@@ -197,7 +199,7 @@ pub(super) fn local_start(
     active_bytes: u64,
     policy: &Policy,
 ) -> i64 {
-    if !policy.tier.copies() || !policy.all_read_bucket || manifest.has_partial_baseline() {
+    if !may_drop_local(manifest, policy) {
         return manifest.start;
     }
     let copied = || sealed.iter().take_while(|segment| segment.end <= manifest.end());
@@ -210,6 +212,18 @@ pub(super) fn local_start(
     // retention. Otherwise consumers would read that range from the local segments, which still have the
     // tombstones that compaction has removed from the bucket.
     by_retention.max(manifest.cleaned_to.min(manifest.end())).max(manifest.start)
+}
+
+/// Returns the offset below which local records may be deleted for a new replica, if the policy asks for that.
+pub(super) fn shortened_start(manifest: &Manifest, policy: &Policy) -> Option<i64> {
+    if !may_drop_local(manifest, policy) {
+        return None;
+    }
+    Some(deletion::shortened_log_start(policy.shorten_to?, manifest.end()))
+}
+
+fn may_drop_local(manifest: &Manifest, policy: &Policy) -> bool {
+    policy.tier.copies() && policy.all_read_bucket && !manifest.has_partial_baseline()
 }
 
 /// Returns whether `min.compaction.lag.ms` protects a segment.

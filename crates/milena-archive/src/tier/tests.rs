@@ -13,6 +13,7 @@ mod pages;
 mod recovery;
 mod replica;
 mod restores;
+mod shortening;
 mod simulation;
 mod takeover;
 mod uploads;

@@ -413,6 +413,8 @@ impl Record {
         let state = |text: &Option<String>| text.as_deref().and_then(|text| text.parse().ok());
         Some(Topic {
             remote: remote.iter().filter_map(|(index, text)| Some((*index, text.parse().ok()?))).collect(),
+            // No log is shortened on the grounds of a cached image.
+            moves: BTreeMap::new(),
             mirror: mirror.as_deref().map(Arc::from),
             origin: origin.as_deref().and_then(Origin::read),
             id: *id,

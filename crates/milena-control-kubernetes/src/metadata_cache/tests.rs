@@ -25,6 +25,7 @@ fn topic(number: u128, name: &str, partitions: &[Option<PartitionState>]) -> Arc
         mirror: None,
         origin: None,
         remote: Default::default(),
+        moves: Default::default(),
         id: Uuid::from_u128(number),
         name: Arc::from(name),
         config: [("retention.ms".to_owned(), "5".into())].into(),

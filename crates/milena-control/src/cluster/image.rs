@@ -14,7 +14,7 @@ use milena_crds::{
     deleted::DeletedTopic,
     mirror::MirrorPlans,
     names,
-    partition::{Offline, PartitionKey, PartitionState, RemoteState},
+    partition::{MoveRecord, Offline, PartitionKey, PartitionState, RemoteState},
 };
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -187,6 +187,8 @@ pub struct Topic {
     pub partitions: Vec<Option<PartitionState>>,
     /// Whether each partition has records in the bucket, by partition number. Partitions may have no entry.
     pub remote: BTreeMap<i32, RemoteState>,
+    /// The cause and start of each running move that adds replicas, by partition number. A move may have no entry.
+    pub moves: BTreeMap<i32, MoveRecord>,
     /// The KafkaMirror that owns the topic, both before and after the cutover.
     pub mirror: Option<Arc<str>>,
     /// For a mirrored topic, the cluster and topic that it is copied from.
@@ -405,6 +407,7 @@ mod tests {
                 mirror: None,
                 origin: None,
                 remote: Default::default(),
+                moves: Default::default(),
             }));
         }
         image

@@ -8,6 +8,7 @@ use std::cell::LazyCell;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use milena_crds::partition::MoveCause;
 use uuid::Uuid;
 
 use super::leaders::Handovers;
@@ -38,6 +39,23 @@ pub(crate) struct Scope {
     /// The topics that got partitions while a broker was unavailable, each with the first such partition. Only
     /// these partitions move, and only for zones, nodes and their topic's spread.
     pub(crate) repair: BTreeMap<Uuid, i32>,
+}
+
+impl Scope {
+    /// Returns the cause of the moves that such a search finds.
+    pub(crate) fn cause(&self) -> MoveCause {
+        if self.copies {
+            MoveCause::ReplicationFactor
+        } else if self.drain {
+            MoveCause::Drain
+        } else if !self.joining.is_empty() {
+            MoveCause::Join
+        } else if self.rebalance {
+            MoveCause::Request
+        } else {
+            MoveCause::Balancing
+        }
+    }
 }
 
 /// The reasons why brokers cannot be drained.

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use milena_crds::partition::PartitionKey;
+use milena_crds::partition::{MoveCause, PartitionKey};
 
 use super::Departures;
 use super::limits::RunningMoves;
@@ -67,6 +67,7 @@ impl Queue {
     pub(super) fn start_moves(
         &mut self,
         view: &ClusterView<'_>,
+        cause: MoveCause,
         usage: &mut DiskUsage,
         departures: &mut Departures,
         writes: &mut Writes<'_>,
@@ -120,7 +121,7 @@ impl Queue {
             } else {
                 leaderless += 1;
             }
-            if reassign(chunk, key, &state, &partition.replicas, writes).is_ok() {
+            if reassign(chunk, key, &state, &partition.replicas, cause, writes).is_ok() {
                 partition.receivers().for_each(|id| usage.reserve(id, key, size));
                 departures.extend(partition.donors().map(|id| ((key, id), writes.now)));
             }

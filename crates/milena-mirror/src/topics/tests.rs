@@ -50,6 +50,7 @@ fn topic(name: &str, id: Uuid, partitions: usize, mirrored: Option<Mirrored>) ->
         config: Config::new(),
         replicas: None,
         remote: Default::default(),
+        moves: Default::default(),
         partitions: vec![Some(state.parse::<PartitionState>().unwrap()); partitions],
         mirror: mirrored.as_ref().map(|mirrored| mirrored.mirror.as_str().into()),
         origin: mirrored.map(|mirrored| mirrored.origin),

@@ -130,6 +130,7 @@ fn anchor_prefers_a_topic_without_compaction() {
             replicas: None,
             partitions: vec![Some(state.parse().unwrap())],
             remote: BTreeMap::new(),
+            moves: BTreeMap::new(),
             mirror: Some("old".into()),
             origin: None,
         };

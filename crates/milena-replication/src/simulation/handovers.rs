@@ -51,18 +51,12 @@ impl World {
         let node = &mut self.nodes[broker];
         let until_ms = self.now + node.skew + PAUSE_MS;
         let Some(process) = &mut node.process else { return };
-        for (key, epoch) in &call.request.partitions {
-            let replica = &mut process.parts[usize::try_from(key.partition).unwrap()].replica;
-            if let Some(leader) = replica.leader_mut().filter(|leader| leader.epoch() == *epoch) {
-                leader.pause_appends(until_ms);
-            }
-        }
         process.handovers.push((call, until_ms));
         self.trace(|| format!("broker {broker} pauses its appends"));
         self.confirm_handovers(broker);
     }
 
-    /// Responds to the requests whose partitions have committed their records.
+    /// Keeps the requested partitions paused, and responds to the requests whose partitions have committed their records.
     pub(crate) fn confirm_handovers(&mut self, broker: usize) {
         let node = &mut self.nodes[broker];
         let now_ms = self.now + node.skew;
@@ -71,6 +65,13 @@ impl World {
             let partitions: Vec<(usize, i32)> = (call.request.partitions.iter())
                 .map(|(key, epoch)| (usize::try_from(key.partition).unwrap(), *epoch))
                 .collect();
+            // A request can overtake the state that ends a reassignment. The pause then begins with that state.
+            for (partition, epoch) in &partitions {
+                let replica = &mut process.parts[*partition].replica;
+                if let Some(leader) = replica.leader_mut().filter(|leader| leader.epoch() == *epoch) {
+                    leader.pause_appends(until_ms);
+                }
+            }
             let awaits_commit = |(partition, _): &(usize, i32)| {
                 process.parts[*partition].replica.leader().is_some_and(crate::Leader::awaits_commit)
             };

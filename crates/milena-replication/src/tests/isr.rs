@@ -326,3 +326,26 @@ fn sick_follower_is_in_the_isr_while_writes_need_it() {
     fetched(&mut leader, C, 10);
     assert_eq!(leader.propose(0, LAG, third_is_sick).unwrap().new, three(6, &[ME, B, C]));
 }
+
+#[test]
+fn log_is_shortened_only_for_a_running_copy_beside_replicas_in_sync() {
+    let slowest = |leader: &Leader| leader.slowest_copy(|id| id == 2, 0);
+    let mut leader = lead_two();
+    assert_eq!(slowest(&leader), None, "the new replica has not fetched");
+    fetched(&mut leader, C, 0);
+    assert_eq!(slowest(&leader), None, "the new replica has copied nothing");
+    fetched(&mut leader, C, 3);
+    assert_eq!(slowest(&leader), Some((member(C), 3)));
+    fetched(&mut leader, "1.0000000b-2", 4);
+    assert_eq!(slowest(&leader), None, "the ISR lists an earlier log of the old replica");
+
+    let mut leader = lead(&three(5, &[ME]), 1);
+    fetched(&mut leader, B, 9);
+    fetched(&mut leader, C, 3);
+    assert_eq!(slowest(&leader), None, "the old replica is out of sync");
+
+    let mut leader = lead_two();
+    fetched(&mut leader, C, 3);
+    leader.propose(0, LAG, dead(|id| id == 1)).unwrap();
+    assert_eq!(slowest(&leader), None, "the old replica is about to leave the ISR");
+}

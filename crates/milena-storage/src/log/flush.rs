@@ -335,7 +335,9 @@ impl Log {
             epochs::store_changes(&self.shared.dir, &changes, Durability::Process)?;
         }
         let end = self.log_end_offset();
-        if end > 0 && !self.snapshots.contains(end) {
+        // In an empty log, a snapshot would count as the state of the producers whose records are in the bucket.
+        let awaits_producers = self.config.tiered && self.lacks_producers_before() == Some(end);
+        if end > 0 && !self.snapshots.contains(end) && !awaits_producers {
             self.take_snapshot(end);
         }
         self.shared.mark_closed();

@@ -6,12 +6,12 @@ use std::collections::hash_map::Entry;
 use super::ProducerState;
 
 impl ProducerState {
-    /// Keeps only the producers whose last batch is below `offset`. Also forgets all open transactions.
+    /// Keeps only the batches below `offset`, and drops the producers that lose all of theirs. Also forgets all open transactions.
     pub(crate) fn retain_producers_before(mut self, offset: i64) -> ProducerState {
         self.ongoing.clear();
         self.producers.retain(|_, entry| {
             entry.current_txn_first_offset = None;
-            entry.last().is_none_or(|last| last.last_offset < offset)
+            entry.batches().is_empty() || entry.retain_batches_before(offset)
         });
         self
     }

@@ -178,6 +178,14 @@ impl ProducerEntry {
         self.last_timestamp = own.last_timestamp;
     }
 
+    /// Forgets the batches that end at or after `offset`. Returns whether any batch is left.
+    pub(super) fn retain_batches_before(&mut self, offset: i64) -> bool {
+        let all = self.recent.clone();
+        self.recent.clear();
+        all.iter().filter(|batch| batch.last_offset < offset).for_each(|batch| self.recent.push(*batch));
+        !self.recent.is_empty()
+    }
+
     /// Replaces the only batch of an entry from a snapshot with `batches`, if they end with that batch.
     pub(super) fn restore_batches(&mut self, batches: impl Iterator<Item = BatchMetadata> + Clone) {
         let position = |batch: &BatchMetadata| (batch.last_sequence, batch.last_offset, batch.offset_delta);

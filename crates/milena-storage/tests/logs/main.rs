@@ -37,6 +37,7 @@ mod old_formats;
 mod recent_batches;
 mod remote;
 mod repair;
+mod skipped_history;
 mod transactions;
 #[cfg(target_os = "linux")]
 mod volumes;

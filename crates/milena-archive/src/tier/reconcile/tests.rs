@@ -40,6 +40,7 @@ fn policy(is_compacted: bool) -> Policy {
             copy_lag_bytes: -1,
         },
         all_read_bucket: true,
+        shorten_to: None,
         delete_delay_ms: 0,
         moments_ms: 0,
         copies_borrowed: false,

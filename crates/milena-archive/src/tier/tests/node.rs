@@ -45,6 +45,7 @@ pub(crate) fn policy() -> Policy {
             copy_lag_bytes: -1,
         },
         all_read_bucket: true,
+        shorten_to: None,
         delete_delay_ms: 0,
         moments_ms: 0,
         copies_borrowed: false,
@@ -81,6 +82,8 @@ pub(crate) struct Node {
     /// `RemoteState`, which says whether the partition has records in the bucket.
     pub records_at_once: AtomicBool,
     pub is_held: AtomicBool,
+    /// The log end offset of a new replica that may skip history, or `i64::MAX` if there is none.
+    pub copied_to: AtomicI64,
     _dir: tempfile::TempDir,
 }
 
@@ -96,6 +99,7 @@ impl Node {
             remote: Mutex::default(),
             records_at_once: AtomicBool::new(true),
             is_held: AtomicBool::new(false),
+            copied_to: AtomicI64::new(i64::MAX),
             _dir: dir,
         })
     }
@@ -251,6 +255,10 @@ impl LocalLog for Node {
             log.delete_records(offset.min(self.high_watermark.load(SeqCst))).unwrap();
             log.retention(0, 0).unwrap().remove().unwrap();
         }
+    }
+
+    fn may_shorten_to(&self, offset: i64) -> bool {
+        self.copied_to.load(SeqCst) < offset
     }
 
     fn go_on_from(&self, leader_epoch: i32, log_end: i64, offset: i64) -> bool {

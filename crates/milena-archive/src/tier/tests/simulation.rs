@@ -4,6 +4,7 @@
 //! - Deposed leaders keep running.
 //! - Upload tasks (`Keeper`) die in the middle of a request.
 //! - All disks are lost at once.
+//! - The log is shortened for a new replica.
 //!
 //! Each seed gives one simulation. `MILENA_SEEDS=17..18` repeats seed 17, and a wider range tries more seeds.
 
@@ -70,6 +71,10 @@ impl World {
         policy.log.min_cleanable_dirty_millionths = 100_000;
         policy.log.delete_retention_ms = random.random_range(0..30);
         policy.tier.local_retention_bytes = random.random_range(0..3) * 300;
+        if seed % 4 == 1 {
+            // Only moves shorten these logs.
+            policy.tier.local_retention_bytes = 1 << 30;
+        }
         policy.delete_delay_ms = random.random_range(0..3) * 10;
         // The cleaner's key map has room for either a few keys or all of them.
         policy
@@ -184,6 +189,18 @@ impl World {
         }
     }
 
+    /// Gives a follower an empty log, and lets the leader shorten its log to a random committed offset.
+    fn start_move(&mut self, number: usize) {
+        let leader = self.leader();
+        let log = leader.reader().log_start_offset()..leader.high_watermark.load(SeqCst);
+        if number == self.leader || log.is_empty() || self.brokers.iter().any(|one| one.is_cut_off) {
+            return;
+        }
+        self.brokers[number].node.log.lock().truncate_fully_and_start_at(log.start, 0).unwrap();
+        leader.copied_to.store(log.start, SeqCst);
+        self.policy.shorten_to = self.policy.shorten_to.max(Some(self.random.random_range(log)));
+    }
+
     fn delete_records(&mut self) {
         let leader = self.leader();
         if self.policy.log.cleanup_delete {
@@ -199,6 +216,7 @@ impl World {
     async fn lose_all_disks(&mut self) {
         self.give_new_disks();
         (self.leader, self.epoch, self.open) = (0, self.epoch + 1, None);
+        self.policy.shorten_to = None;
         let mut keeper = self.leader().lead(self.epoch);
         self.faults.set_percent(0);
         settle(&mut keeper, &self.policy).await;
@@ -234,6 +252,7 @@ impl World {
                 self.count("all disks were lost");
                 self.lose_all_disks().await;
             }
+            103..109 if self.policy.log.cleanup_delete => self.start_move(number),
             roll => {
                 let number = if roll % 2 == 0 { self.leader } else { number };
                 let Some(round) = &mut self.brokers[number].round else { return };
@@ -278,12 +297,17 @@ impl World {
         }
         let (head, _) = Manifest::read_head(&self.bucket, FOLDER).await.unwrap().unwrap();
         assert_eq!((head.end(), head.bytes()), (now.end(), now.bytes()));
+        let leader_start = self.leader().reader().log_start_offset();
         for (what, happened) in [
             ("a page referred to pages", head.pages.iter().any(|page| page.summary.level > 1)),
             ("a page was retired whole", !head.retired_pages.is_empty()),
             ("a segment was copied", now.end() > before.end()),
             ("the bucket was compacted", now.cleaned_to > before.cleaned_to),
             ("objects were deleted", now.retired.len() < before.retired.len()),
+            (
+                "a move shortened the log",
+                self.policy.shorten_to == Some(leader_start) && leader_start > self.deleted.0,
+            ),
             ("an upload was left over", there.iter().any(|id| !now.known_objects().contains(id))),
         ] {
             if happened {
@@ -373,5 +397,5 @@ async fn no_record_is_lost_whatever_leaders_and_the_bucket_do() {
         world.counts.into_iter().for_each(|(what, count)| *counts.entry(what).or_default() += count);
     }
     println!("{counts:#?}");
-    assert!(counts.len() == 8 || std::env::var_os("MILENA_SEEDS").is_some(), "some things never happened");
+    assert!(counts.len() == 9 || std::env::var_os("MILENA_SEEDS").is_some(), "some things never happened");
 }

@@ -6,6 +6,14 @@
 
 use std::collections::BTreeMap;
 
+use milena_crds::configs::{effective, topic_setting};
+use milena_crds::partition::{MoveCause, PartitionKey, PartitionState};
+use milena_records::deletion::{SHORTENED_LOG_KEEPS_MS, may_shorten_log};
+use uuid::Uuid;
+
+use crate::cluster_view::ClusterView;
+use crate::disk_usage::DiskUsage;
+
 /// Number of moves that a broker may send, and that it may receive, whatever their size. Several moves are needed to
 /// use the rates of several leaders.
 const MIN_MOVES: usize = 8;
@@ -28,6 +36,18 @@ struct Total {
 }
 
 impl RunningMoves {
+    /// Counts all running reassignments that have a leader, whoever started them.
+    pub(super) fn count(view: &ClusterView<'_>, usage: &DiskUsage) -> Self {
+        let mut running = Self::default();
+        for (key, state) in view.chunks.reassigning() {
+            if let Some(leader) = state.leader {
+                let cause = view.chunks.move_cause(*key);
+                running.add(leader, &state.adding, view.bytes_to_copy(usage, *key, state, cause));
+            }
+        }
+        running
+    }
+
     /// Returns whether another move from `leader` to `receivers` may start. Its size does not matter, so that
     /// small moves cannot starve a large one.
     pub(super) fn allows(&self, leader: i32, receivers: &[i32]) -> bool {
@@ -55,5 +75,39 @@ impl RunningMoves {
 impl Total {
     fn is_full(&self) -> bool {
         self.moves >= MAX_MOVES || self.moves >= MIN_MOVES && self.bytes >= MAX_BYTES
+    }
+}
+
+impl ClusterView<'_> {
+    /// Estimates the bytes that a new replica copies. Skipped history does not count, or long logs would still move
+    /// only [`MIN_MOVES`] at a time. If the leader cannot skip it after all, the moves share the same throttle.
+    pub(super) fn bytes_to_copy(
+        &self,
+        usage: &DiskUsage,
+        key: PartitionKey,
+        state: &PartitionState,
+        cause: Option<MoveCause>,
+    ) -> i64 {
+        let size = usage.size(key, &state.original());
+        if !cause.is_some_and(MoveCause::may_skip_history) || !self.skips_history(key.topic_id) {
+            return size;
+        }
+        let (bytes_per_second, _) = usage.traffic(key, state.leader);
+        size.min(bytes_per_second.saturating_mul(SHORTENED_LOG_KEEPS_MS / 1000))
+    }
+
+    /// Predicts from a topic's configs whether its moves skip history. The leaders decide that.
+    fn skips_history(&self, topic: Uuid) -> bool {
+        let Some(object) = self.owners(topic).next() else { return false };
+        let value = |name| {
+            let row = topic_setting(name);
+            row.map(|row| effective(row, &object.spec.config, &self.cluster.config)).unwrap_or_default()
+        };
+        let limit = |name| value(name).parse().unwrap_or(-1);
+        value("remote.storage.enable") == "true"
+            && value("milena.replica.skip.history") != "never"
+            && !value("cleanup.policy").contains("compact")
+            && (may_shorten_log(limit("local.retention.ms"), limit("retention.ms"))
+                || may_shorten_log(limit("local.retention.bytes"), limit("retention.bytes")))
     }
 }

@@ -73,7 +73,7 @@ impl Queue {
         writes: &mut Writes<'_>,
     ) {
         let mut leaderless = view.chunks.reassigning().values().filter(|it| it.leader.is_none()).count();
-        let mut running = running_moves(view, usage);
+        let mut running = RunningMoves::count(view, usage);
         let mut next = 0;
         while let Some(planned) = self.moves.get(next).filter(|_| next < MAX_BATCH) {
             let (key, partition) = (key(planned), &planned.partition);
@@ -117,7 +117,7 @@ impl Queue {
                     continue;
                 }
             } else if let Some(leader) = state.leader {
-                running.add(leader, &receivers, size);
+                running.add(leader, &receivers, view.bytes_to_copy(usage, key, &state, Some(cause)));
             } else {
                 leaderless += 1;
             }
@@ -127,17 +127,6 @@ impl Queue {
             }
         }
     }
-}
-
-/// Counts all running reassignments that have a leader, whoever started them.
-fn running_moves(view: &ClusterView<'_>, usage: &DiskUsage) -> RunningMoves {
-    let mut running = RunningMoves::default();
-    for (key, state) in view.chunks.reassigning() {
-        if let Some(leader) = state.leader {
-            running.add(leader, &state.adding, usage.size(*key, &state.original()));
-        }
-    }
-    running
 }
 
 fn key(planned: &Move) -> PartitionKey {

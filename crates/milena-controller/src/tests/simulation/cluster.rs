@@ -23,6 +23,8 @@ pub(super) struct Simulation {
     pub purgeable: u64,
     /// Average size of each topic's partitions, in bytes.
     pub sizes: BTreeMap<Uuid, u64>,
+    /// Traffic of every partition, in bytes per second. By default, it varies by topic.
+    pub traffic: Option<u64>,
     /// A broker that does not respond to usage requests.
     pub silent: Option<i32>,
     /// The replicas that reassignments have added during the current wait.
@@ -41,6 +43,7 @@ impl Simulation {
             volume: 1 << 50,
             purgeable: 0,
             sizes,
+            traffic: None,
             silent: None,
             added,
             removed,
@@ -141,7 +144,8 @@ impl Simulation {
         for (key, state) in self.states() {
             let (topic, partition, size) = (key.topic_id, key.partition, self.size(key));
             for id in state.original() {
-                let traffic = if state.leader == Some(id) { 1 << (16 + topic.as_u128() * 5 % 9) } else { 0 };
+                let of_leader = self.traffic.unwrap_or(1 << (16 + topic.as_u128() * 5 % 9));
+                let traffic = if state.leader == Some(id) { of_leader } else { 0 };
                 hosted.entry(id).or_default().push(PartitionUsage { topic, partition, size, traffic });
             }
         }

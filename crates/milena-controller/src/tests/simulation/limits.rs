@@ -52,6 +52,28 @@ fn broker_receives_more_moves_at_once_if_they_are_small() {
 }
 
 #[test]
+fn history_that_moves_skip_does_not_count() {
+    let tiered = [("remote.storage.enable", "true"), ("local.retention.ms", "7200000")];
+    for (change, expected) in [
+        (("retention.ms", "-1"), 64),
+        (("retention.ms", "7200000"), 8),
+        (("local.retention.ms", "-2"), 8),
+        (("remote.storage.enable", "false"), 8),
+        (("milena.replica.skip.history", "never"), 8),
+    ] {
+        let mut sim = Simulation::new(3, "a");
+        sim.change(|cluster| cluster.has_bucket = true);
+        sim.create("a", 100, 3, 10 * GIB);
+        let config = tiered.into_iter().chain([change]).map(|(key, value)| (key.to_owned(), value.into()));
+        sim.world.change("a", |topic| topic.spec.config.extend(config));
+        sim.settle();
+        sim.traffic = Some(10_000);
+        sim.grow(1);
+        assert_eq!(peak(&mut sim).to_one_broker, expected, "{change:?}");
+    }
+}
+
+#[test]
 fn leader_sends_a_limited_number_of_moves() {
     for (size, expected) in [(MIB, 64), (10 * GIB, 8)] {
         let mut sim = cluster(4, 400, 1, size);

@@ -97,7 +97,7 @@ async fn respond_by_deadline(
                 }
                 responses
             }
-            Attempt::Throttled => {
+            Attempt::Throttled | Attempt::Pending => {
                 let session_id = fetch.end(call, fetch_sessions);
                 return Ok(FetchResponseData { session_id, ..FetchResponseData::default() });
             }
@@ -163,6 +163,19 @@ fn may_be_kafka_go(version: i16, request: &FetchRequest) -> bool {
         && matches!(request.topics.as_slice(), [topic] if topic.partitions.len() == 1)
 }
 
+/// Returns whether the request can be brod's. That client takes a partition without records for a hole that compaction
+/// has left, and skips an offset. If the partition is missing from the response, it fetches again.
+///
+/// kafka-go and Sarama report a missing partition as an error. Both send a log start offset of 0.
+fn may_be_brod(version: i16, request: &FetchRequest) -> bool {
+    let [topic] = request.topics.as_slice() else { return false };
+    let [partition] = topic.partitions.as_slice() else { return false };
+    version >= UNCONVERTED_VERSION
+        && request.session_epoch < 0
+        && partition.log_start_offset < 0
+        && partition.partition_max_bytes == request.max_bytes
+}
+
 fn fetch_params(call: &Call, request: &FetchRequest, quota: Option<&FetchQuota<'_>>) -> FetchParams {
     let memory_bytes = memory::budgets().answer_bytes();
     let mut limit = call.node.config().fetch_max_bytes.min(quota.map_or(usize::MAX, FetchQuota::max_bytes));
@@ -201,6 +214,7 @@ fn fetch_params(call: &Call, request: &FetchRequest, quota: Option<&FetchQuota<'
         any_replica,
         nearby,
         waits_for_bucket: false,
+        omits_pending_partition: may_be_brod(call.head.api_version, request),
         verifies,
         empty_batches,
         permissions,

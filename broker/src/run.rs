@@ -30,6 +30,7 @@ use crate::{
     process::BrokerProcess,
 };
 
+mod cluster_stop;
 mod control;
 mod controlled_shutdown;
 mod effective_config;
@@ -116,13 +117,16 @@ pub struct Running {
     broker: Arc<Broker>,
     /// Ends the client connections, which comes first in a shutdown.
     stop_clients: watch::Sender<bool>,
+    /// Closes the logs, and ends the mirrors and the changes of ISRs.
+    close_logs: watch::Sender<bool>,
     /// Ends everything else.
     stop: watch::Sender<bool>,
     /// The task that serves clients.
     clients: JoinSet<()>,
     /// The task that serves other brokers and the operator, if there are any.
     members: JoinSet<()>,
-    manager: JoinHandle<()>,
+    /// The task that owns the logs, until they are closed.
+    manager: JoinSet<()>,
     transport: JoinHandle<()>,
     scrubber: JoinHandle<()>,
 }
@@ -138,16 +142,18 @@ impl Running {
     ) -> Running {
         let stop = watch::Sender::new(false);
         tokio::spawn(started.apply_changes(broker.node.clone(), stop.subscribe()));
-        let manager = Manager::new(
+        let close_logs = watch::Sender::new(false);
+        let logs = Manager::new(
             broker.peers.clone(),
             broker.coordinators.clone(),
             broker.archiver.clone(),
             broker.moves.clone(),
         );
-        let manager = tokio::spawn(manager.run(stop.subscribe()));
+        let mut manager = JoinSet::new();
+        manager.spawn(logs.run(close_logs.subscribe(), stop.subscribe()));
         broker.node.wait_until_ready().await;
         wait_for_initial_syncs(&broker.node.view().hosted).await;
-        broker.peers.start(stop.subscribe());
+        broker.peers.start(close_logs.subscribe());
         for kind in &milena_coordinators_io::KINDS {
             tokio::spawn((kind.follow)(broker.coordinators.clone(), stop.subscribe()));
         }
@@ -157,7 +163,7 @@ impl Running {
         ));
         tokio::spawn(milena_coordinators_io::rewind_offsets(broker.coordinators.clone(), stop.subscribe()));
         broker.queues.end_at(stop.subscribe());
-        tokio::spawn(broker.mirrors.clone().follow_plans(stop.subscribe()));
+        tokio::spawn(broker.mirrors.clone().follow_plans(close_logs.subscribe()));
         milena_archive_io::start(broker.archiver.clone(), stop.subscribe());
         let mut members = JoinSet::new();
         if let Some(listener) = internal {
@@ -174,7 +180,7 @@ impl Running {
             broker.scrub_metrics.clone(),
             stop.subscribe(),
         ));
-        Running { broker, stop_clients, stop, clients, members, manager, transport, scrubber }
+        Running { broker, stop_clients, close_logs, stop, clients, members, manager, transport, scrubber }
     }
 
     /// Returns the broker.
@@ -200,11 +206,22 @@ impl Running {
         }
     }
 
+    /// Closes the logs for writing, and marks the shutdown as clean. Until [`Running::stop`], the broker keeps its last
+    /// metadata, and can take part in a restore point.
+    async fn close_logs(&mut self) {
+        self.close_logs.send_replace(true);
+        self.broker.peers.replication.stop();
+        if let Some(Err(error)) = self.manager.join_next().await {
+            warn!(broker = self.broker.node.id, %error, "logs were not closed cleanly; the next start will recover them");
+        }
+    }
+
     /// Finishes in-flight requests, flushes all logs and marks the shutdown as clean.
     pub(crate) async fn stop(mut self) {
         let begun = Instant::now();
         self.close_clients().await;
         self.stop.send_replace(true);
+        self.close_logs.send_replace(true);
         let closed = join(join_all_tasks(&mut self.clients), join_all_tasks(&mut self.members));
         if timeout(DRAIN_TIMEOUT, closed).await.is_err() {
             warn!(
@@ -215,7 +232,7 @@ impl Running {
             self.members.abort_all();
         }
         // The scrubber keeps the log directories open.
-        let _ = timeout(DRAIN_TIMEOUT, self.scrubber).await;
+        let _ = timeout(DRAIN_TIMEOUT, &mut self.scrubber).await;
         if timeout(DRAIN_TIMEOUT, self.broker.node.transport.drain()).await.is_err() {
             warn!(
                 broker = self.broker.node.id,
@@ -224,11 +241,8 @@ impl Running {
         }
         self.transport.abort();
         // The only possible error is the cancellation.
-        let _ = self.transport.await;
-        self.broker.peers.replication.stop();
-        if let Err(error) = self.manager.await {
-            warn!(broker = self.broker.node.id, %error, "logs were not closed cleanly; the next start will recover them");
-        }
+        let _ = (&mut self.transport).await;
+        self.close_logs().await;
         info!(broker = self.broker.node.id, took = ?begun.elapsed(), "stopped");
     }
 }

@@ -107,6 +107,7 @@ fn start(mut cli: Cli) -> Result<TemporaryBroker, ServeError> {
                 cli,
                 &|serving| drop(sender.send(Ok(serving))),
                 Box::pin(dropped),
+                Box::pin(std::future::pending()),
             ))
         });
         if let Err(why) = served {

@@ -193,17 +193,27 @@ impl Housekeeping {
     }
 
     /// Cleanly closes all logs of a directory. The logs become durable only afterward, when the directory's
-    /// clean shutdown marker is written.
+    /// clean shutdown marker is written. With `keeps_roles`, the replicas keep their roles and can still be read.
     ///
     /// # Errors
     /// A write failed.
-    pub(crate) fn close(&mut self, dir: &LogDir, all: &[Arc<Partition>]) -> Result<(), StorageError> {
+    pub(crate) fn close(
+        &mut self,
+        dir: &LogDir,
+        all: &[Arc<Partition>],
+        keeps_roles: bool,
+    ) -> Result<(), StorageError> {
         self.cleaner.stop();
         let cleaned = cleaned_to(dir, all);
         let mut points = Vec::with_capacity(all.len());
         for replica in all.iter().filter(|replica| replica.lies_in(dir)) {
-            if let Some(mut log) = replica.take_log() {
-                points.push((partition_of(replica), log.close_clean()?));
+            let closed = if keeps_roles {
+                replica.with_log(Log::close_clean)
+            } else {
+                replica.take_log().as_mut().map(Log::close_clean)
+            };
+            if let Some(point) = closed {
+                points.push((partition_of(replica), point?));
             }
         }
         dir.write_recovery_points(points.iter().map(|(tp, point)| (tp, *point)))?;

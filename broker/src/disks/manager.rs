@@ -161,11 +161,13 @@ impl Manager {
         }
     }
 
-    /// Applies metadata images until shutdown, then closes all logs cleanly.
-    pub(crate) async fn run(mut self, stop: watch::Receiver<bool>) {
+    /// Applies metadata images until `close`, then closes all logs cleanly. If the rest of the broker has not been told
+    /// to `stop` by then, the replicas keep their roles and can still be read.
+    pub(crate) async fn run(mut self, close: watch::Receiver<bool>, stop: watch::Receiver<bool>) {
         block_in_place(|| self.start());
-        self.serve(stop).await;
-        block_in_place(|| self.shut_down());
+        self.serve(close).await;
+        let keeps_roles = !*stop.borrow();
+        block_in_place(|| self.shut_down(keeps_roles));
     }
 
     async fn serve(&mut self, mut stop: watch::Receiver<bool>) {
@@ -535,7 +537,7 @@ impl Manager {
 
     /// Closes all logs. Writes a directory's clean shutdown marker only if its logs closed without error and
     /// the latest partition states are saved on disk.
-    fn shut_down(&mut self) {
+    fn shut_down(&mut self, keeps_roles: bool) {
         self.is_serving = false;
         self.moves.stop();
         self.housekeeping.wait_for_all();
@@ -552,10 +554,11 @@ impl Manager {
         }
         self.housekeeping.raise_last_mark(&self.node.dirs);
         for dir in self.node.dirs.in_service() {
-            let closed = self.housekeeping.close(dir, &all).and_then(|()| match is_metadata_saved {
-                true => dir.mark_clean_shutdown(self.node.epoch()),
-                false => Ok(()),
-            });
+            let closed =
+                self.housekeeping.close(dir, &all, keeps_roles).and_then(|()| match is_metadata_saved {
+                    true => dir.mark_clean_shutdown(self.node.epoch()),
+                    false => Ok(()),
+                });
             if let Err(error) = closed {
                 error!(directory = %dir.path().display(), %error, "unclean shutdown of the log directory; the next start will recover its logs");
             }

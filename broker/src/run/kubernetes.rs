@@ -1,5 +1,6 @@
 //! Runs a single broker in a Kubernetes pod that the operator created.
 
+mod hibernation;
 mod leadership;
 mod properties;
 mod readiness;
@@ -26,7 +27,7 @@ use milena_peers::Identity;
 use milena_storage::{LogDirs, Owner};
 use tokio::{
     task::{JoinSet, block_in_place},
-    time::sleep,
+    time::{Instant, sleep_until},
 };
 use tracing::{info, warn};
 
@@ -130,7 +131,7 @@ pub(crate) async fn run(mut cli: Cli) -> Result<(), String> {
     }
     let copy = broker.archiver.storage().filter(|storage| storage.is_copy());
     let copy_watch = OptionFuture::from(copy.map(|_| kubernetes.watch_copy(&cluster))).await;
-    let running = Running::start(broker.clone(), started, vec![listener], Some(internal)).await;
+    let mut running = Running::start(broker.clone(), started, vec![listener], Some(internal)).await;
     let _monitor = sick_disk::Monitor::start(&broker.node, kubernetes.clone())
         .inspect_err(|error| warn!(%error, "cannot start the threads that detect a sick disk"));
     if let Some(listener) = for_rest {
@@ -159,12 +160,21 @@ pub(crate) async fn run(mut cli: Cli) -> Result<(), String> {
     // about to ask for its leaderships to be moved away, and the task could overwrite that request.
     willing.abort();
     let _ = willing.await;
-    let left = outcome.is_ok().then(|| sleep(TERMINATION_DELAY));
-    shutdown::hand_over_and_flush(&running, &kubernetes).await;
-    if let Some(left) = left {
-        left.await;
+    let begun = Instant::now();
+    let is_hibernating = || outcome.is_ok() && kubernetes.is_hibernating();
+    let skips_handover = is_hibernating();
+    if !skips_handover {
+        shutdown::hand_over_and_flush(&running, &kubernetes).await;
     }
-    milena_archive_io::write_final_restore_point(&broker.archiver).await;
+    if outcome.is_ok() {
+        sleep_until(begun + TERMINATION_DELAY).await;
+    }
+    // The signal may have arrived before the KafkaCluster's status.
+    if skips_handover || is_hibernating() {
+        hibernation::prepare_stop(&mut running, &kubernetes, begun).await;
+    } else {
+        milena_archive_io::attempt_restore_point(&broker.archiver).await;
+    }
     running.stop().await;
     if let Some((copy, watch)) = copy.zip(copy_watch)
         && watch.is_deleted().await

@@ -70,23 +70,32 @@ pub(crate) struct Serving {
 pub(crate) async fn run(cli: Cli) -> Result<(), String> {
     let mut signals = StopSignals::install()?;
     let on_serving = |serving: Serving| print_line(&serving.banner);
-    serve(cli, &on_serving, Box::pin(signals.wait())).await.map_err(|error| error.to_string())
+    let second_interrupt = async {
+        if tokio::signal::ctrl_c().await.is_err() {
+            std::future::pending().await
+        }
+    };
+    serve(cli, &on_serving, Box::pin(signals.wait()), Box::pin(second_interrupt))
+        .await
+        .map_err(|error| error.to_string())
 }
 
-/// Runs until `stop` completes with the reason for stopping.
+/// Runs until `stop` completes with the reason for stopping. `skip` ends a long wait for the final restore point.
 pub(crate) fn serve<'a>(
     cli: Cli,
     on_serving: &'a dyn Fn(Serving),
     stop: LocalBoxFuture<'a, &'static str>,
+    skip: LocalBoxFuture<'a, ()>,
 ) -> LocalBoxFuture<'a, Result<(), ServeError>> {
     // Boxed, so that the callers share one compiled copy.
-    Box::pin(serve_until(cli, on_serving, stop))
+    Box::pin(serve_until(cli, on_serving, stop, skip))
 }
 
 async fn serve_until(
     cli: Cli,
     on_serving: &dyn Fn(Serving),
     stop: LocalBoxFuture<'_, &'static str>,
+    skip: LocalBoxFuture<'_, ()>,
 ) -> Result<(), ServeError> {
     let mut cli = cli.with_racks();
     let from_kafka = KafkaListeners::take_from(&mut cli)?;
@@ -123,7 +132,8 @@ async fn serve_until(
     let running = brokers::start_all(&cli, &standalone, &values, dirs, listeners, adopted).await?;
     let mut fleet = Fleet::new(cli.clone(), standalone.clone(), values, running);
     if let Err(refusal) = serve_shared_ports(shared, &cli, &standalone, &fleet, schema_objects).await {
-        fleet.stop_all().await;
+        // The refusal is the more useful error.
+        let _ = fleet.stop_all(skip).await;
         return Err(refusal.into());
     }
     let addresses_file = main_path.join(ADDRESSES_FILE);
@@ -134,8 +144,8 @@ async fn serve_until(
     let outcome = supervise(&mut fleet, &standalone, &mut orders, stop).await;
     let _ = fs::remove_file(&addresses_file);
     tasks.shutdown().await;
-    fleet.stop_all().await;
-    Ok(outcome?)
+    let saved = fleet.stop_all(skip).await;
+    Ok(outcome.and(saved)?)
 }
 
 /// Serves the shared ports. Registers `schemas` before clients can reach the schema registry.

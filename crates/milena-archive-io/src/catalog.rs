@@ -10,7 +10,7 @@ use backon::BackoffBuilder as _;
 use bytes::Bytes;
 use milena_admin::BackupCoverage;
 use milena_archive::catalog::{
-    Catalog, CatalogTopic, Cluster, ClusterMetadata, GroupOffsets, LostRecords, RestorePoints,
+    Catalog, CatalogTopic, Cluster, ClusterMetadata, Gaps, GroupOffsets, LostRecords, RestorePoints,
 };
 use milena_cluster_protocol::{
     packs,
@@ -115,9 +115,9 @@ pub(super) async fn maintain_restore_points(storage: &Storage, broker: &Archiver
 
 /// Writes one restore point. It captures all partitions and offsets at the same instant, unless a broker has no
 /// bucket yet or would not keep the objects that such a restore point needs (safety rule 23).
-pub(super) async fn write(storage: &Storage, broker: &Archiver) -> Result<(), String> {
+pub(super) async fn write(storage: &Storage, broker: &Archiver) -> Result<Gaps, String> {
     if !supports_consistent_restore_points(broker) {
-        return write_without_cut(storage, broker).await;
+        return write_without_cut(storage, broker).await.map(|()| Gaps::default());
     }
     let mut points = storage.restore_points.lock().await;
     let taken = points.take(&Brokers(broker)).await;
@@ -126,7 +126,7 @@ pub(super) async fn write(storage: &Storage, broker: &Archiver) -> Result<(), St
     if let Some((archive, folder)) = storage.archive.get().zip(points.take_missing_packs()) {
         archive.report_missing_object(&folder);
     }
-    taken.map(drop).map_err(|error| error.to_string())
+    taken.map(|_| points.gaps().clone()).map_err(|error| error.to_string())
 }
 
 fn describe_exceptions(points: &RestorePoints) -> Option<String> {

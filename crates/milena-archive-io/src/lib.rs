@@ -21,6 +21,7 @@ mod marks;
 mod metrics;
 mod offsets;
 mod restore;
+mod shutdown;
 mod startup;
 mod teardown;
 pub mod tiering;
@@ -31,7 +32,7 @@ use std::{
     time::Duration,
 };
 
-use backon::{ExponentialBuilder, Retryable as _};
+use backon::ExponentialBuilder;
 use milena_archive::{
     bucket::{Bucket, BucketError, Gate, Ownership, Renewal, Scheme},
     catalog::{Claim, RestorePoints, delete_copy},
@@ -43,11 +44,7 @@ use milena_node::node::Node;
 use milena_peers::Peers;
 use milena_reasons::BrokerCondition;
 use parking_lot::Mutex;
-use tokio::{
-    join,
-    sync::watch,
-    time::{Instant, sleep, timeout},
-};
+use tokio::{join, sync::watch, time::Instant};
 use tracing::{info, warn};
 use uuid::Uuid;
 
@@ -57,6 +54,7 @@ pub use claimant::Claimant;
 pub use marks::{answer_restore_point, save_packed};
 pub use metrics::metrics_text;
 pub use milena_archive::catalog::LostRecords;
+pub use shutdown::{attempt_restore_point, is_locked_out, restore_point_writer, take_final_restore_point};
 pub use tokens::is_copy_of_bucket_owner;
 
 /// Delays between retries of background work that fails, for example because the bucket is unavailable.
@@ -68,8 +66,6 @@ const RETRY_DELAYS: ExponentialBuilder = ExponentialBuilder::new()
 /// Time for which a broker keeps its local segments and reports a problem after an object disappeared from the
 /// bucket. It is long enough for the alert `MilenaBucketFails` to fire.
 const MISSING_OBJECT_PERIOD: Duration = Duration::from_secs(15 * 60);
-/// Timeout for the final restore point at shutdown.
-const FINAL_RESTORE_POINT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A broker's object storage, with the parts of the broker that tiering, restore points and restores need.
 pub struct Archiver {
@@ -368,21 +364,6 @@ pub async fn until_restored(broker: Arc<Archiver>, mut stop: watch::Receiver<boo
     tokio::select! {
         _ = claims.wait_for(|claimed| claimed.as_ref().is_none_or(|claimed| !claimed.claim.is_restoring())) => {}
         _ = stop.wait_for(|stop| *stop) => {}
-    }
-}
-
-/// Takes a final restore point before shutdown, if this is the broker that takes restore points.
-pub async fn write_final_restore_point(broker: &Archiver) {
-    let Some(storage) = broker.storage() else { return };
-    if storage.bucket.trouble().is_none() && !storage.is_restoring() && runs_cluster_tasks(&broker.node) {
-        // Retry, because taking a restore point fails if a partition changes meanwhile, for example because
-        // its topic was just created.
-        let delays = ExponentialBuilder::new().with_min_delay(Duration::from_millis(25)).with_max_times(5);
-        let write = (|| catalog::write(storage, broker)).retry(delays).sleep(sleep);
-        let result = timeout(FINAL_RESTORE_POINT_TIMEOUT, write).await;
-        if let Err(error) = result.unwrap_or_else(|_| Err("timed out".to_owned())) {
-            warn!(error, "stopping without a final restore point; the previous one is still valid");
-        }
     }
 }
 

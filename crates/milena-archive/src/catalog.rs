@@ -33,7 +33,7 @@ pub use history::History;
 pub(crate) use history::{MAX_REPLICA_LAG_MS, is_needed};
 pub use losses::LostRecords;
 pub use plan::{Filter, Target, matches};
-pub use points::{RestorePoints, forget_topic_deletion, record_topic_deletion};
+pub use points::{Gaps, RestorePoints, forget_topic_deletion, record_topic_deletion};
 pub(crate) use store::{HOUR_MS, RestorePoint};
 pub use store::{Summary, find_restore_point, list_restore_points, read_summary, show_time};
 

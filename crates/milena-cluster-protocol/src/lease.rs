@@ -22,8 +22,40 @@ use crate::{
 
 /// Annotation with [`LeaseReport::owner_tokens`], separated by spaces.
 const OWNER_TOKENS: &str = "milena.dev/owner-tokens";
+/// Annotation with [`LeaseReport::cluster_stop`]: the broker epoch, a space and the state.
+const CLUSTER_STOP: &str = "milena.dev/cluster-stop";
 
 type Annotations = BTreeMap<String, String>;
+
+/// A broker's progress in the stop of its whole cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ClusterStop {
+    /// The broker acknowledges no more records.
+    ClientsClosed,
+    /// The broker has also taken a restore point with all acknowledged records.
+    Saved,
+    /// The broker was to take that restore point, and has not done so for this reason.
+    Unsaved(String),
+}
+
+impl ClusterStop {
+    fn annotation(&self, epoch: i32) -> String {
+        match self {
+            ClusterStop::ClientsClosed => format!("{epoch} ClientsClosed"),
+            ClusterStop::Saved => format!("{epoch} Saved"),
+            ClusterStop::Unsaved(reason) => format!("{epoch} Unsaved {reason}"),
+        }
+    }
+
+    /// Ignores the annotation of another broker epoch, which a broker of an earlier release leaves in place.
+    fn read(annotation: &str, epoch: i32) -> Option<ClusterStop> {
+        match annotation.strip_prefix(&format!("{epoch} "))? {
+            "ClientsClosed" => Some(ClusterStop::ClientsClosed),
+            "Saved" => Some(ClusterStop::Saved),
+            other => Some(ClusterStop::Unsaved(other.strip_prefix("Unsaved ")?.to_owned())),
+        }
+    }
+}
 
 /// The state that a broker publishes in its Lease.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -71,6 +103,8 @@ pub struct LeaseReport {
     pub owner_tokens: Vec<Uuid>,
     /// The encoded [`RollbackReport`](rollback::RollbackReport), if there is anything to report.
     pub rollback: Option<String>,
+    /// Set while the whole cluster stops, and kept in the released Lease.
+    pub cluster_stop: Option<ClusterStop>,
 }
 
 impl LeaseReport {
@@ -102,6 +136,7 @@ impl LeaseReport {
             (names::STARTUP_BLOCKED, startup),
             (names::DAMAGE, self.damage.clone()),
             (rollback::REPORT, self.rollback.clone()),
+            (CLUSTER_STOP, self.cluster_stop.as_ref().map(|stop| stop.annotation(epoch))),
         ] {
             match value {
                 Some(value) => annotations.insert(name.to_owned(), value),
@@ -144,6 +179,7 @@ impl LeaseReport {
             damage: text(names::DAMAGE),
             owner_tokens: tokens.split(' ').filter_map(|token| token.parse().ok()).collect(),
             rollback: text(rollback::REPORT),
+            cluster_stop: annotations.get(CLUSTER_STOP).and_then(|text| ClusterStop::read(text, epoch)),
         }
     }
 

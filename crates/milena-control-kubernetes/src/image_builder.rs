@@ -66,6 +66,7 @@ pub(crate) struct ImageBuilder {
     objects: Arc<RwLock<Objects>>,
     lineage: watch::Sender<Lineage>,
     spec_refusal: watch::Sender<Option<String>>,
+    is_hibernating: watch::Sender<bool>,
     listed: Listed,
     /// Whether the KafkaUsers were listed, or the broker started without authorization. Otherwise a refused list
     /// would leave it without deny rules.
@@ -105,6 +106,7 @@ impl ImageBuilder {
             objects,
             lineage: watch::Sender::default(),
             spec_refusal: watch::Sender::default(),
+            is_hibernating: watch::Sender::default(),
             listed: Listed::default(),
             has_initial_acls: false,
             has_authorization: false,
@@ -162,6 +164,11 @@ impl ImageBuilder {
     /// Subscribes to [`KafkaCluster::refusal`].
     pub(crate) fn spec_refusal(&self) -> watch::Receiver<Option<String>> {
         self.spec_refusal.subscribe()
+    }
+
+    /// Subscribes to whether the operator is stopping all brokers.
+    pub(crate) fn is_hibernating(&self) -> watch::Receiver<bool> {
+        self.is_hibernating.subscribe()
     }
 
     /// Returns whether the deletion of a topic is still pending: its KafkaTopic (`uid`) was deleted, but the
@@ -260,6 +267,7 @@ impl ImageBuilder {
 
     fn apply_cluster(&mut self, requested: &KafkaCluster) {
         self.spec_refusal.send_replace(requested.refusal());
+        self.is_hibernating.send_replace(crate::cluster_stop::is_hibernating(requested));
         self.accepted = requested.accepted(self.accepted.take());
         let cluster = &mut requested.in_effect(self.accepted.as_ref());
         if let Some(accepted) = &self.accepted {

@@ -22,8 +22,8 @@ use k8s_openapi::{
 use kube::{Api, Client, Resource as _, ResourceExt as _, api::PostParams};
 use milena_cluster_protocol::{
     disk_health::{DiskReport, DiskVerdict, MAX_STALL},
-    features::{CHECKED_TIMESTAMPS, Features},
-    lease::{LeaseReport, OperatorAnnotations},
+    features::CHECKED_TIMESTAMPS,
+    lease::{ClusterStop, LeaseReport, OperatorAnnotations},
 };
 use milena_control::cluster::ClusterImage;
 use milena_crds::{KafkaCluster, KafkaTopic, deleted::PermanentDeletions, partition::Offline};
@@ -272,6 +272,11 @@ impl Registration {
         update(&self.desired, |it| it.report.owner_tokens = tokens);
     }
 
+    /// Reports this broker's progress in the stop of the whole cluster.
+    pub(crate) fn report_cluster_stop(&self, stop: ClusterStop) {
+        update(&self.desired, |it| it.report.cluster_stop = Some(stop));
+    }
+
     /// Tells the operator that this broker can lead again.
     pub(crate) fn serve(&self) {
         update(&self.desired, |it| it.report.draining = false);
@@ -378,7 +383,7 @@ impl LeaseRenewer {
             report.bytes_to_send = bytes_to_send;
             report.disks = disks;
             if is_stopped {
-                return self.release(&report.features).await;
+                return self.release(&report).await;
             }
             if compared != Some(self.restores) {
                 continue;
@@ -579,7 +584,7 @@ impl LeaseRenewer {
     }
 
     /// Releases the Lease if this incarnation holds it.
-    async fn release(mut self, features: &Features) {
+    async fn release(mut self, last: &LeaseReport) {
         let Some(held) = self.held.take() else { return };
         // A released Lease states that nothing was written since this shutdown (safety rule 3). So first
         // remove the witness files (copies of the log end offsets, kept outside the volume). Otherwise the
@@ -592,7 +597,7 @@ impl LeaseRenewer {
                  expire instead of releasing it"
             );
         }
-        match timeout(ATTEMPT_TIMEOUT, self.write_release(held, features)).await {
+        match timeout(ATTEMPT_TIMEOUT, self.write_release(held, last)).await {
             Ok(Ok(())) => info!(lease = self.life.place.pod, "released the Lease"),
             Ok(Err(error)) => {
                 warn!(%error, "failed to release the Lease; leaving it to expire");
@@ -609,10 +614,9 @@ impl LeaseRenewer {
 
     /// Updates the Lease to mark it as released. Retries on a conflict, because the operator may have
     /// annotated the Lease meanwhile.
-    async fn write_release(&self, mut held: Lease, features: &Features) -> kube::Result<()> {
+    async fn write_release(&self, mut held: Lease, last: &LeaseReport) -> kube::Result<()> {
         loop {
-            let lease =
-                self.stamp(self.life.released(held, self.remembered, features.clone(), Timestamp::now()));
+            let lease = self.stamp(self.life.released(held, self.remembered, last, Timestamp::now()));
             match self.leases.replace(&self.life.place.pod, &parameters(), &lease).await {
                 Err(kube::Error::Api(status)) if status.code == 409 => {
                     held = self.leases.get(&self.life.place.pod).await?;

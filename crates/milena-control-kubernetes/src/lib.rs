@@ -17,6 +17,7 @@ mod api_error;
 mod broker_identity;
 mod catch_up;
 mod cluster_copy;
+mod cluster_stop;
 mod connectors;
 mod dynamic_config;
 mod elections;
@@ -90,7 +91,7 @@ use listeners::Listeners;
 use metadata_cache::{CacheLocation, CachedMetadata, MetadataCache};
 use mirror_plans::MirrorPlanCache;
 use mirrors::Mirrors;
-use publisher::ImagePublisher;
+use publisher::{ImagePublisher, PendingSave};
 use retention_guard::RetentionGuard;
 use topics::{Slots, Topics};
 use user_cache::UserCache;
@@ -157,6 +158,9 @@ pub struct Kubernetes {
     owner: cluster_copy::Owner,
     lineage: watch::Receiver<Lineage>,
     spec_refusal: watch::Receiver<Option<String>>,
+    is_hibernating: watch::Receiver<bool>,
+    /// The write to the volumes for which the next metadata image waits.
+    pending_save: PendingSave,
     registration: Registration,
     position_file: PositionFile,
     rollback: Arc<ArcSwap<RollbackReport>>,
@@ -271,6 +275,8 @@ impl Kubernetes {
         );
         let builder = ImageBuilder::new(place.clone(), endpoint, index, objects);
         let spec_refusal = builder.spec_refusal();
+        let is_hibernating = builder.is_hibernating();
+        let pending_save = PendingSave::default();
         let (lineage, reporter) = (builder.lineage(), registration.reporter());
         let mut tasks = JoinSet::new();
         tasks.spawn(reader.run());
@@ -296,6 +302,7 @@ impl Kubernetes {
             unchecked,
             needs_lease,
             needs_users: needs_users.clone(),
+            pending_save: pending_save.clone(),
             first: Some(first),
         };
         tasks.spawn(publisher.run(client.clone(), patient, place.clone(), registration.state()));
@@ -320,6 +327,8 @@ impl Kubernetes {
             owner,
             lineage,
             spec_refusal,
+            is_hibernating,
+            pending_save,
             registration,
             position_file,
             rollback,
@@ -366,6 +375,11 @@ impl Kubernetes {
     /// Sets the measurements of the volumes, which the next renewal of the Lease reports.
     pub fn report_disks(&self, disks: Option<DiskReport>) {
         self.registration.report_disks(disks);
+    }
+
+    /// Returns how long the next metadata image has been waiting for a write to the volumes.
+    pub fn metadata_blocked_for(&self) -> Duration {
+        self.pending_save.elapsed()
     }
 
     /// Releases the Lease. Call this after everything has been stopped and synced.

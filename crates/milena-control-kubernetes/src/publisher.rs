@@ -17,6 +17,7 @@ use k8s_openapi::jiff::Timestamp;
 use kube::Client;
 use milena_control::cluster::ClusterImage;
 use milena_crds::rollback::RollbackReport;
+use parking_lot::Mutex;
 use tokio::{
     sync::{oneshot, watch},
     task::block_in_place,
@@ -48,6 +49,25 @@ const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 const BATCH: usize = 1024;
 /// Delay before a failed write of the cache is retried.
 const CACHE_RETRY_DELAY: Duration = Duration::from_secs(1);
+
+/// The start of the publisher's current write to the volumes, if there is one.
+#[derive(Clone, Default)]
+pub(crate) struct PendingSave(Arc<Mutex<Option<Instant>>>);
+
+impl PendingSave {
+    /// Runs a blocking write.
+    fn run<T>(&self, save: impl FnOnce() -> T) -> T {
+        *self.0.lock() = Some(Instant::now());
+        let result = block_in_place(save);
+        *self.0.lock() = None;
+        result
+    }
+
+    /// Returns the duration of the current write, or zero.
+    pub(crate) fn elapsed(&self) -> Duration {
+        self.0.lock().map_or(Duration::ZERO, |begun| begun.elapsed())
+    }
+}
 
 /// The task that publishes the metadata images of one cluster.
 pub(crate) struct ImagePublisher {
@@ -84,6 +104,8 @@ pub(crate) struct ImagePublisher {
     /// Whether the broker needs KafkaUsers and their credentials, because the KafkaCluster sets
     /// `spec.listeners` or `spec.authorization`. The KafkaCluster watch keeps this up to date.
     pub needs_users: Arc<AtomicBool>,
+    /// Shows whether a volume blocks this task.
+    pub pending_save: PendingSave,
     /// Notified when the first image is published.
     pub first: Option<oneshot::Sender<()>>,
 }
@@ -137,7 +159,7 @@ impl ImagePublisher {
                 changed = registered.changed(), if registering => {
                     let epoch = registered.borrow_and_update().epoch;
                     if let Some(epoch) = epoch {
-                        block_in_place(|| self.memory.remember_epoch(epoch));
+                        self.pending_save.run(|| self.memory.remember_epoch(epoch));
                     }
                     registering = changed.is_ok();
                 }
@@ -167,7 +189,7 @@ impl ImagePublisher {
             again |= self.guard.observe(self.builder.resources(), std::mem::take(&mut self.lost_writes));
             let has_changed = again || seen.as_ref().is_none_or(|seen| differ(seen, &image));
             if has_changed {
-                let published = block_in_place(|| self.remember(&image, &place));
+                let published = self.pending_save.clone().run(|| self.remember(&image, &place));
                 self.reporter.compared(self.memory.older(), restores);
                 self.reporter.forget_deletions(&image, |topic, uid| self.builder.is_leaving(topic, uid));
                 self.needs_lease &= epoch.is_none();
@@ -238,7 +260,7 @@ impl ImagePublisher {
     }
 
     fn publish(&mut self, image: Arc<ClusterImage>) {
-        let image = block_in_place(|| self.plans.admit(image));
+        let image = self.pending_save.run(|| self.plans.admit(image));
         if let Some(first) = self.first.take() {
             info!(topics = image.topics.len(), brokers = image.brokers.len(), "loaded cluster metadata");
             self.images.send_replace(image);

@@ -12,6 +12,7 @@ use kafka_protocol::ResponseError;
 use milena_coordinators::{Unavailable, Write, WriteId};
 use milena_node::memory::StateMemory;
 use milena_replicas::{Partition, Produced};
+use milena_storage::StorageError;
 use parking_lot::Mutex;
 use tokio::{sync::Notify, task::spawn_blocking, time::sleep};
 use tracing::warn;
@@ -319,6 +320,12 @@ impl<M: HostedMachine> Shard<M> {
         self.unload(State::Loading, Unavailable::NotAvailable);
     }
 
+    /// Returns whether the log is closed for writing, as during a cluster's final restore point. Timers must not fire
+    /// then, because each failed write reloads the coordinator, which interrupts the restore point.
+    fn is_log_closed(&self) -> bool {
+        matches!(self.partition.reader().check_writable(), Err(StorageError::Closed { .. }))
+    }
+
     /// Fires the state machine's timers and tells it which writes have been replicated. Runs until the
     /// coordinator is closed or must be reloaded.
     pub(crate) async fn run(&self) {
@@ -326,8 +333,10 @@ impl<M: HostedMachine> Shard<M> {
             let Some((until_ms, waits_for)) = self.next_wait() else { return };
             tokio::select! {
                 () = self.wake.notified() => {}
-                () = sleep(clock::until(until_ms)) => {
-                    let _ = self.act(|machine, now_ms, effects| machine.tick(now_ms, effects));
+                () = sleep(clock::until(until_ms)), if !self.is_log_closed() => {
+                    if !self.is_log_closed() {
+                        let _ = self.act(|machine, now_ms, effects| machine.tick(now_ms, effects));
+                    }
                 }
                 () = self.replicated(waits_for) => {
                     let committed = self.partition.committed_end(self.leader_epoch);

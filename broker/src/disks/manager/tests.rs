@@ -65,7 +65,7 @@ impl Fixture {
 
     /// Shuts down cleanly, and returns the last image.
     fn stop(mut self) -> ClusterImage {
-        self.manager.shut_down();
+        self.manager.shut_down(false);
         self.image
     }
 

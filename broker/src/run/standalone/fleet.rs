@@ -7,7 +7,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-use futures::future::{join_all, select_all};
+use futures::future::{LocalBoxFuture, join, join_all, select_all};
+use milena_archive_io::{Archiver, restore_point_writer};
 use milena_config::Values;
 use milena_controller::Liveness;
 use milena_net::Listener;
@@ -15,6 +16,7 @@ use milena_node::node::Node;
 use milena_standalone::Standalone;
 use milena_storage::LogDirs;
 use parking_lot::Mutex;
+use tokio::time::sleep;
 use tracing::{error, info, warn};
 
 use super::{
@@ -29,12 +31,16 @@ use crate::{
     local_client::own_address,
     process::BrokerProcess,
     reports,
-    run::{Running, announce_schemas, control::ControlCommand, controlled_shutdown},
+    run::{Running, announce_schemas, cluster_stop, control::ControlCommand, controlled_shutdown},
     zookeeper::Serving,
 };
 
 /// Maximum time that restarting a broker waits for its previous run to unlock the log directories.
 const UNLOCK_TIMEOUT: Duration = Duration::from_secs(5);
+/// Time that a failing bucket gets to recover when the process stops. It is short, because a user may be waiting.
+const OUTAGE_TIMEOUT: Duration = Duration::from_secs(3);
+/// Time after which a stopping process says that it waits for the bucket.
+const NOTICE_DELAY: Duration = Duration::from_secs(1);
 
 /// All brokers of this process.
 pub(crate) struct Fleet {
@@ -201,9 +207,7 @@ impl Fleet {
         let begun = Instant::now();
         loop {
             match open_member_dirs(paths, id, Some(self.standalone.cluster_id().to_string())) {
-                Err(_) if begun.elapsed() < UNLOCK_TIMEOUT => {
-                    tokio::time::sleep(Duration::from_millis(20)).await
-                }
+                Err(_) if begun.elapsed() < UNLOCK_TIMEOUT => sleep(Duration::from_millis(20)).await,
                 opened => return opened,
             }
         }
@@ -215,16 +219,54 @@ impl Fleet {
         }
     }
 
-    /// Stops all brokers cleanly.
-    pub(crate) async fn stop_all(mut self) {
-        join_all(self.running.values().map(|one| controlled_shutdown::flush_forwarded(&one.broker().node)))
-            .await;
-        let archivers = self.running.values().map(|one| &*one.broker().archiver);
-        join_all(archivers.map(milena_archive_io::write_final_restore_point)).await;
+    /// Stops all brokers cleanly, with a final restore point. `skip` ends a long wait for it.
+    ///
+    /// # Errors
+    /// The backups may lack acknowledged records.
+    pub(crate) async fn stop_all(mut self, skip: LocalBoxFuture<'_, ()>) -> Result<(), String> {
+        let brokers: Vec<_> = self.running.values().map(|one| one.broker().clone()).collect();
+        join_all(brokers.iter().map(|broker| controlled_shutdown::flush_forwarded(&broker.node))).await;
         // A leader's last responses need its followers, so no broker closes its logs before all have responded.
         join_all(self.running.values_mut().map(Running::close_clients)).await;
+        let restore_point = take_final_restore_point(&brokers, skip);
+        let saved = cluster_stop::close_logs_during(self.running.values_mut().collect(), restore_point).await;
         join_all(self.running.into_values().map(stop_broker)).await;
+        saved.map_err(|reason| {
+            format!(
+                "stopped without a complete final restore point: {reason}. The records are in the data directory; \
+                 start the broker again to back them up"
+            )
+        })
     }
+}
+
+async fn take_final_restore_point(
+    brokers: &[Arc<Broker>],
+    skip: LocalBoxFuture<'_, ()>,
+) -> Result<(), String> {
+    let is_writer = |archiver: &&Archiver| restore_point_writer(archiver) == Some(archiver.node.id);
+    let (writers, peers): (Vec<_>, Vec<_>) =
+        brokers.iter().map(|broker| &*broker.archiver).partition(is_writer);
+    let Some(writer) = writers.first() else { return Ok(()) };
+    let take = async {
+        join_all(brokers.iter().map(|broker| cluster_stop::await_commits(&broker.node))).await;
+        milena_archive_io::take_final_restore_point(writer, &peers, OUTAGE_TIMEOUT).await
+    };
+    let skipped = async {
+        sleep(NOTICE_DELAY).await;
+        // `skip` starts to listen when it is first polled, which must precede the message.
+        let notice = async { info!("waiting for the final restore point; press Ctrl-C to skip it") };
+        join(skip, notice).await;
+    };
+    let result = tokio::select! {
+        result = take => result,
+        () = skipped => Err("it was skipped".to_owned()),
+    };
+    if result.is_err() && milena_archive_io::is_locked_out(writer) {
+        warn!("stopping without a restore point, because this cluster does not own the bucket prefix");
+        return Ok(());
+    }
+    result
 }
 
 async fn stop_broker(running: Running) {

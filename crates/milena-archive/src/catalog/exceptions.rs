@@ -84,7 +84,7 @@ impl ExceptionDelay {
     }
 }
 
-fn backlog_of(unsaved: &Unsaved) -> Option<u64> {
+pub(super) fn backlog_of(unsaved: &Unsaved) -> Option<u64> {
     if let Cause::Backlog(bytes) = unsaved.cause { Some(bytes) } else { None }
 }
 

@@ -19,7 +19,7 @@ use uuid::Uuid;
 use super::{
     Catalog, Exception, LostRecords, RestorePoint,
     cut::{self, Cluster, CutError},
-    exceptions::ExceptionDelay,
+    exceptions::{ExceptionDelay, backlog_of},
     losses::MAX_LISTED,
     store::{self, FOLDER, Records},
 };
@@ -48,6 +48,16 @@ pub struct RestorePoints {
     /// The folder of a chain of the then newest restore point that lacked packs.
     broken_chain: Option<String>,
     exception_delay: ExceptionDelay,
+    gaps: Gaps,
+}
+
+/// The records that a restore point lacks.
+#[derive(Clone, Debug, Default)]
+pub struct Gaps {
+    /// The topics that were saved only in part.
+    pub topics: BTreeSet<String>,
+    /// Size of the records that only wait for their upload, in bytes.
+    pub backlog_bytes: u64,
 }
 
 struct Point {
@@ -107,7 +117,13 @@ impl RestorePoints {
             packs: Listing::default(),
             broken_chain: None,
             exception_delay: ExceptionDelay::default(),
+            gaps: Gaps::default(),
         }
+    }
+
+    /// Returns what is missing from the last restore point that [`RestorePoints::take`] has written.
+    pub fn gaps(&self) -> &Gaps {
+        &self.gaps
     }
 
     /// Returns a folder from which packs have disappeared, if [`RestorePoints::take`] has found one since the
@@ -220,6 +236,8 @@ impl RestorePoints {
         point.write(&self.bucket).await?;
         self.exception_delay = ExceptionDelay::default();
         let RestorePoint { time_ms, catalog, records } = point;
+        let backlog_bytes = unsaved.iter().filter_map(backlog_of).fold(0, u64::saturating_add);
+        self.gaps = Gaps { topics: records.damaged.clone(), backlog_bytes };
         self.points.insert(time_ms, Point::new(Some(sequence), records));
         self.refresh().await?;
         // If another broker has meanwhile written a restore point with a higher sequence number, delete this

@@ -10,7 +10,6 @@ use k8s_openapi::{
 use kube::ResourceExt as _;
 use milena_cluster_protocol::{
     Endpoint,
-    features::Features,
     lease::{LeaseReport, OperatorAnnotations},
 };
 use milena_crds::{names, partition::Generation, rollback};
@@ -118,11 +117,17 @@ impl Incarnation {
     }
 
     /// Builds the Lease for a clean shutdown. It has no holder, so nobody waits for it to expire. The broker
-    /// epoch is kept. `features` are the broker's current features, which still describe its logs.
-    pub(crate) fn released(&self, lease: Lease, epoch: i32, features: Features, now: Timestamp) -> Lease {
+    /// epoch is kept, and so are the parts of the broker's `last` report that still describe its logs and backups.
+    pub(crate) fn released(&self, lease: Lease, epoch: i32, last: &LeaseReport, now: Timestamp) -> Lease {
         // The report about restored resources protects data while this broker is down, too.
         let rollback = lease.annotations().get(rollback::REPORT).cloned();
-        let report = LeaseReport { draining: true, features, rollback, ..self.initial_report() };
+        let report = LeaseReport {
+            draining: true,
+            features: last.features.clone(),
+            rollback,
+            cluster_stop: last.cluster_stop.clone(),
+            ..self.initial_report()
+        };
         let mut lease = self.renewed(lease, epoch, &report, now);
         if let Some(spec) = &mut lease.spec {
             spec.holder_identity = None;

@@ -1,4 +1,7 @@
-use milena_cluster_protocol::features::CHECKED_TIMESTAMPS;
+use milena_cluster_protocol::{
+    features::{CHECKED_TIMESTAMPS, Features},
+    lease::ClusterStop,
+};
 use milena_crds::deleted::PermanentDeletions;
 use uuid::Uuid;
 
@@ -85,12 +88,8 @@ fn a_new_incarnation_raises_the_epoch_and_drops_old_annotations() {
 #[test]
 fn a_released_lease_is_free_and_keeps_its_epoch() {
     let life = life("demo-1/a");
-    let lease = life.released(
-        life.first(4, owner(), Timestamp::UNIX_EPOCH),
-        4,
-        serving().features,
-        Timestamp::UNIX_EPOCH,
-    );
+    let lease =
+        life.released(life.first(4, owner(), Timestamp::UNIX_EPOCH), 4, &serving(), Timestamp::UNIX_EPOCH);
     assert_eq!(life.holder(&lease), Holder::Free);
     assert_eq!(annotation(&lease, names::DRAINING), Some("true"));
     assert_eq!(next_epoch(Some(&lease), 0), 5);
@@ -165,7 +164,7 @@ fn only_an_unchanged_lease_is_labeled_as_a_renewal() {
     assert!(is_renewal(write(&me, &renewed, &measured)));
     assert!(!is_renewal(write(&me, &renewed, &leaving())));
     assert!(!is_renewal(write(&life("demo-1/b"), &renewed, &serving)));
-    assert!(!is_renewal(me.released(renewed.clone(), 1, serving.features.clone(), now)));
+    assert!(!is_renewal(me.released(renewed.clone(), 1, &serving, now)));
     let noted = |lease: &Lease, name: &str| {
         let mut lease = lease.clone();
         lease.annotations_mut().insert(name.to_owned(), "1".to_owned());
@@ -207,13 +206,26 @@ fn leases_match_the_golden_file() {
     let full = life.renewed(idle, 4, &report, now);
     assert_eq!(full, golden["full"]);
     assert_eq!(LeaseReport::decode(4, golden["full"].annotations()), report);
-    assert_eq!(life.released(full, 4, report.features, now), golden["released"]);
+    assert_eq!(life.released(full, 4, &report, now), golden["released"]);
 }
 
 #[test]
 fn a_released_lease_does_not_restore_a_removed_feature() {
     let (life, now, mut features) = (life("demo-1/a"), Timestamp::UNIX_EPOCH, serving().features);
     features.remove(CHECKED_TIMESTAMPS);
-    let released = life.released(life.first(4, owner(), now), 4, features.clone(), now);
+    let last = LeaseReport { features: features.clone(), ..serving() };
+    let released = life.released(life.first(4, owner(), now), 4, &last, now);
     assert_eq!(LeaseReport::decode(4, released.annotations()).features, features);
+}
+
+#[test]
+fn a_released_lease_keeps_the_outcome_of_a_cluster_stop_for_its_epoch() {
+    let life = life("demo-1/a");
+    let now = Timestamp::UNIX_EPOCH;
+    for stop in [ClusterStop::ClientsClosed, ClusterStop::Saved, ClusterStop::Unsaved("no bucket".into())] {
+        let last = LeaseReport { cluster_stop: Some(stop), ..serving() };
+        let released = life.released(life.first(4, owner(), now), 4, &last, now);
+        assert_eq!(LeaseReport::decode(4, released.annotations()).cluster_stop, last.cluster_stop);
+        assert_eq!(LeaseReport::decode(5, released.annotations()).cluster_stop, None);
+    }
 }

@@ -96,16 +96,28 @@ fn repeat(
 }
 
 /// Returns once the broker cannot apply the current metadata, because that needs a write to the hung volume. An
-/// unreachable API server does not count (safety rule 10).
+/// unreachable or slow API server does not count (safety rule 10).
 async fn wait_until_stale(node: Arc<Node>, kubernetes: Arc<Kubernetes>) {
     loop {
-        let begun = Instant::now();
-        let is_stuck = node.catch_up(Scope::Topics).await.is_err() && begun.elapsed() >= MAX_STALL;
-        if is_stuck && kubernetes.registration().borrow().reachable {
+        let is_stale = is_blocked_by_volume(&node, || kubernetes.metadata_blocked_for()).await;
+        if is_stale && kubernetes.registration().borrow().reachable {
             return;
         }
         sleep(METADATA_CHECK_INTERVAL).await;
     }
+}
+
+/// Tries to get current metadata. Returns whether that fails while an image waits to be saved or applied.
+async fn is_blocked_by_volume(node: &Node, save_time: impl Fn() -> Duration) -> bool {
+    let begun = tokio::time::Instant::now();
+    let published = node.control.image().borrow().sequence;
+    if node.catch_up(Scope::Topics).await.is_ok() || begun.elapsed() < MAX_STALL {
+        return false;
+    }
+    let applied = &node.view().image;
+    let is_applied =
+        applied.sequence >= published && applied.incomplete_since.is_none_or(|since| since > published);
+    !is_applied || save_time() >= MAX_STALL
 }
 
 /// Probes one volume.
@@ -225,5 +237,31 @@ impl Reporter {
         if let Some(earlier) = self.catching_up.replace(task) {
             earlier.abort();
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use milena_replicas::View;
+
+    use super::*;
+    use crate::testing;
+
+    #[tokio::test(start_paused = true)]
+    async fn late_metadata_is_stale_only_if_a_volume_blocks_it() {
+        let folder = tempfile::tempdir().unwrap();
+        let broker = testing::broker(folder.path());
+        let node = &broker.node;
+        let image = node.control.image().borrow().clone();
+        broker.peers.set_view(View { image: image.clone(), ..View::default() });
+        // No task applies the cluster's configs, so catching up times out as it does with a slow API server.
+        assert!(node.catch_up(Scope::Topics).await.is_err());
+        assert!(!is_blocked_by_volume(node, || Duration::ZERO).await);
+        assert!(is_blocked_by_volume(node, || MAX_STALL).await);
+
+        let mut without_logs = (*image).clone();
+        without_logs.incomplete_since = Some(image.sequence);
+        broker.peers.set_view(View { image: Arc::new(without_logs), ..View::default() });
+        assert!(is_blocked_by_volume(node, || Duration::ZERO).await);
     }
 }

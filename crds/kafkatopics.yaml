@@ -440,7 +440,7 @@ spec:
               replicas:
                 description: |-
                   Replication factor. Changing it adds or removes replicas. If omitted, the topic rises to the cluster's
-                  default.replication.factor, and never loses a replica.
+                  default.replication.factor, and loses replicas only in a confirmed scale-down.
                 format: int32
                 maximum: 64.0
                 minimum: 1.0

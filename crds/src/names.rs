@@ -94,11 +94,16 @@ pub const DEFAULT_REPLICAS: &str = "milena.dev/default-replicas";
 pub const PINNED: &str = "milena.dev/pinned";
 /// Annotation of a KafkaCluster: comma-separated ids of brokers to drain of all partitions.
 pub const EMPTY_BROKERS: &str = "milena.dev/empty-brokers";
+/// Annotation of a KafkaCluster: the number of brokers to which one scale-down may lower the topics that name no
+/// replication factor. The operator removes it once that scale-down is complete.
+pub const CONFIRM_SCALE_DOWN: &str = "milena.dev/confirm-scale-down";
 /// Annotation of a KafkaCluster: `preview` reports what a rebalance would move, and `start` runs it once.
 pub const REBALANCE: &str = "milena.dev/rebalance";
 /// Annotation of a KafkaCluster: comma-separated ids of brokers to restart on empty disks, one at a time. The
 /// operator removes each id once that broker has caught up.
 pub const REPLACE_BROKERS: &str = "milena.dev/replace-brokers";
+/// Annotation of a KafkaCluster: `true` confirms that it may hibernate although it has local volumes.
+pub const HIBERNATE_LOCAL_VOLUMES: &str = "milena.dev/hibernate-local-volumes";
 /// Annotation of a KafkaCluster: a new value retries an image upgrade that was rolled back.
 pub const RETRY_UPGRADE: &str = "milena.dev/retry-upgrade";
 /// Annotation of a KafkaCluster with which a user declares that etcd was restored from a backup, see

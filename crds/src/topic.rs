@@ -109,7 +109,7 @@ pub struct KafkaTopicSpec {
     #[schemars(range(min = 1, max = 10_000))]
     pub partitions: i32,
     /// Replication factor. Changing it adds or removes replicas. If omitted, the topic rises to the cluster's
-    /// default.replication.factor, and never loses a replica.
+    /// default.replication.factor, and loses replicas only in a confirmed scale-down.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 64))]
     pub replicas: Option<i32>,

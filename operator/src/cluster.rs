@@ -11,6 +11,7 @@ pub(crate) mod diff;
 mod drain;
 mod events;
 pub(crate) mod failures;
+mod hibernation;
 mod listeners;
 mod lost_nodes;
 mod node_ranges;
@@ -136,7 +137,16 @@ impl Observed {
 
     fn with_environment(&self, cluster: ResolvedCluster) -> ResolvedCluster {
         let Self { assigns_users, has_mirrors, has_connects, serves_only_in_unready_pods, .. } = *self;
-        ResolvedCluster { assigns_users, has_mirrors, has_connects, serves_only_in_unready_pods, ..cluster }
+        let drained =
+            self.summary.draining.iter().filter(|(_, replicas)| **replicas == 0).map(|(id, _)| *id).collect();
+        ResolvedCluster {
+            assigns_users,
+            has_mirrors,
+            has_connects,
+            serves_only_in_unready_pods,
+            drained,
+            ..cluster
+        }
     }
 
     fn rollout_record(&self, cluster: &ResolvedCluster) -> Result<Record, serde_json::Error> {

@@ -266,6 +266,8 @@ def test_give_up_only_replica_on_lost_node(cluster, name):
     cluster.report_pods("demo", 3, ready=2)
     advice = r"node gone is lost.*reassign the partition .*`(.+)`, and then request an unclean election with `(.+)`"
     reassign, elect = cluster.wait_for_advice("kc/demo", advice).groups()
+    message = cluster.wait_for_advice(topic, ".*on the lost node gone.*")[0]
+    assert reassign in message and elect in message and "start it" not in message
 
     cluster.run_advice(elect)
     cluster.wait_for_event(name, "ElectionNotHeld")

@@ -45,3 +45,28 @@ def test_broker_is_replaced_on_another_node(space, way):
                 kubectl("taint", "node", node, f"{TAINT}-")
             machine.tool("start-node", node.removeprefix("node-"))
             until("the node is back", lambda: kubectl("wait", f"node/{node}", "--for=condition=Ready", "--timeout=5s"))
+
+
+def test_node_with_several_drained_brokers_is_drained(space):
+    """Follows the maintenance guide for local volumes."""
+    space.apply(cluster("crowded", 5), topic("kept", "crowded", 6, replicas=2))
+    space.wait_ready("kafkacluster", "crowded")
+    replicas.await_in_sync(space, "crowded")
+    nodes = {name: pod["spec"]["nodeName"] for name, pod in pods(space, "crowded").items()}
+    node = max(nodes.values(), key=list(nodes.values()).count)
+    brokers = [name.rpartition("-")[2] for name in nodes if nodes[name] == node]
+    assert len(brokers) > 1
+    with Checker("kept", f"crowded-bootstrap.{space.name}:9092") as writes:
+        writes.more()
+        space.run("annotate", "mkc", "crowded", f"milena.dev/empty-brokers={','.join(brokers)}")
+        space.run("wait", "mkc", "crowded", "--for=condition=BrokersEmpty", "--timeout=10m")
+        try:
+            kubectl("drain", node, "--ignore-daemonsets", "--delete-emptydir-data", "--timeout=5m",
+                    "--pod-selector=milena.dev/cluster=crowded")
+            writes.more()
+        finally:
+            kubectl("uncordon", node)
+        space.run("annotate", "mkc", "crowded", "milena.dev/empty-brokers-")
+        space.wait_ready("kafkacluster", "crowded")
+        replicas.await_in_sync(space, "crowded")
+        writes.more()

@@ -1,7 +1,5 @@
-//! The controller's part in refusing a spec: scale-downs that cannot finish, and KafkaTopics that keep their
-//! previous settings.
+//! The controller's part in refusing a spec: KafkaTopics that keep their previous settings.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use milena_crds::accepted::{ACCEPTED_SPEC, Accepted, Recorded as _, TopicSettings};
@@ -13,38 +11,7 @@ use milena_reasons::Reason;
 use crate::cluster::Cluster;
 use crate::controller::{Controller, Inputs};
 
-/// The KafkaTopics that keep brokers from being removed.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ScaleDownBlockers {
-    /// Number of brokers that would hold partitions.
-    pub staying: usize,
-    /// Topics that have more replicas than that.
-    pub too_wide: BTreeSet<String>,
-    /// Paused topics.
-    pub paused: BTreeSet<String>,
-}
-
 impl Controller {
-    /// Returns the topics that could not move off the brokers that `requested` lacks.
-    #[must_use]
-    pub fn scale_down_blockers(&self, requested: &Cluster) -> ScaleDownBlockers {
-        let staying = requested.eligible_brokers().count();
-        let mut blockers = ScaleDownBlockers { staying, ..ScaleDownBlockers::default() };
-        for (key, state) in self.inputs.chunks.states() {
-            let target = state.target();
-            if target.iter().all(|id| requested.wants(*id)) {
-                continue;
-            }
-            let topics = self.inputs.ids.get(&key.topic_id).into_iter().flatten().cloned();
-            if self.inputs.view(requested).is_paused(key.topic_id) {
-                blockers.paused.extend(topics);
-            } else if target.len() > staying {
-                blockers.too_wide.extend(topics);
-            }
-        }
-        blockers
-    }
-
     /// Returns whether any partition lacks its KafkaTopic, as in the middle of a restore.
     #[must_use]
     pub fn has_partitions_without_topic(&self) -> bool {

@@ -6,6 +6,7 @@ use std::ops::Range;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::SignedDuration;
 use milena_crds::balance::Balance;
+use milena_crds::cluster::Hibernation;
 use milena_crds::configs::{Config, cluster_defaults, effective, topic_setting};
 use milena_crds::restore::DeclaredRestore;
 use milena_crds::{KafkaCluster, KafkaTopic, deleted, names};
@@ -38,6 +39,8 @@ pub struct Cluster {
     pub drop: BTreeSet<Uuid>,
     /// Brokers that should be drained of partitions but keep running.
     pub leaving: BTreeSet<i32>,
+    /// The value of the annotation that confirms a scale-down.
+    pub scale_down_confirmation: Option<String>,
     /// The etcd restore that an administrator has declared, if any.
     pub restored: Option<DeclaredRestore>,
     /// Brokers that do not count as new, because the automatic rebalancing after a scale-up has already been
@@ -47,6 +50,8 @@ pub struct Cluster {
     pub returning: BTreeSet<i32>,
     /// Whether the cluster is paused. No reassignment starts, and no soft-deleted or missing topic expires.
     pub paused: bool,
+    /// Whether the brokers are stopped on purpose.
+    pub hibernation: Hibernation,
     /// The configuration of load-based balancing.
     pub balance: Balance,
     /// Whether leaders move to the zone that produces most of their records.
@@ -116,13 +121,17 @@ impl From<&KafkaCluster> for Cluster {
         let drop = object.metadata.annotations.iter().filter_map(|all| all.get(names::DROP_TOPICS));
         let leaving = object.metadata.annotations.iter().filter_map(|all| all.get(names::EMPTY_BROKERS));
         let settled = object.status.as_ref().and_then(|status| status.settled_brokers.as_ref());
+        let confirmation =
+            object.metadata.annotations.as_ref().and_then(|all| all.get(names::CONFIRM_SCALE_DOWN));
         Self {
+            scale_down_confirmation: confirmation.cloned(),
             brokers: object.spec.brokers,
             pooled: object.spec.broker_ids().split_off(&object.spec.brokers),
             settled: settled.map(|ids| ids.iter().copied().collect()),
             returning: object.status.iter().flat_map(|status| &status.returning_brokers).copied().collect(),
             restored: DeclaredRestore::of(object.metadata.annotations.as_ref()),
             paused: paused::is_set(object.metadata.annotations.as_ref()),
+            hibernation: object.hibernation(),
             has_bucket: object.spec.object_storage.is_some(),
             has_registry: object.spec.schema_registry.is_some(),
             balance: object.spec.balance.clone().unwrap_or_default(),

@@ -83,6 +83,7 @@ impl ClusterView<'_> {
     /// Returns a topic's partitions for the model.
     pub(crate) fn partitions(&self, topic_id: Uuid, usage: &DiskUsage) -> Vec<Partition> {
         let mobility = self.mobility(topic_id);
+        let max_replicas = self.lowered_replicas(topic_id);
         let partitions = self.chunks.partitions(topic_id).into_iter().filter_map(|stored| {
             let (partition, state) = (stored.partition, stored.state?);
             let key = PartitionKey { topic_id, partition };
@@ -91,7 +92,8 @@ impl ClusterView<'_> {
             let partition = Partition::new(partition, state.target(), size, mobility(partition));
             let zone = partition.replicas.first().and_then(|id| self.brokers.get(id)?.rack.as_ref());
             let is_near_producers = self.cluster.leads_near_producers && origin.is_some() && origin == zone;
-            Some(Partition { removing: state.removing, traffic, is_near_producers, ..partition })
+            let lowered_to = max_replicas.filter(|max| *max < partition.replicas.len());
+            Some(Partition { removing: state.removing, traffic, is_near_producers, lowered_to, ..partition })
         });
         partitions.collect()
     }

@@ -10,6 +10,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 use milena_cluster_protocol::usage::Response;
 use milena_crds::accepted::{Accepted, TopicSettings};
+use milena_crds::cluster::Hibernation;
 use milena_crds::configs::{effective, topic_setting};
 use milena_crds::elections::ElectionRequest;
 use milena_crds::mirror::MirrorRecords;
@@ -20,7 +21,7 @@ use milena_crds::{KafkaPartitionsSpec, KafkaTopic};
 use uuid::Uuid;
 
 use crate::adoption::DiskTopics;
-use crate::broker::{Broker, Brokers};
+use crate::broker::{Broker, Brokers, Liveness};
 use crate::chunks::Chunks;
 use crate::cluster::Cluster;
 use crate::cluster_view::ClusterView;
@@ -28,6 +29,7 @@ use crate::deleted::ObservedDeletions;
 use crate::disruption::Evictable;
 use crate::election::ElectionReason;
 use crate::election_requests::election_annotation;
+use crate::hibernation::LeaderHold;
 use crate::leader_handovers::Handovers;
 use crate::min_in_sync::MinInSync;
 use crate::mirrors::{Mirrored, Switch};
@@ -77,6 +79,8 @@ pub(crate) struct Inputs {
     pub(crate) brokers: Brokers,
     /// See [`Controller::set_available_from`].
     pub(crate) available_from: BTreeMap<i32, Timestamp>,
+    /// See [`Controller::set_lost_nodes`].
+    pub(crate) lost_nodes: BTreeMap<i32, String>,
     /// The brokers that have just confirmed that they are running, each with its log generation. A changed
     /// generation means that the broker may have lost records. Cleared after the next round of leader
     /// elections.
@@ -103,6 +107,8 @@ pub(crate) struct Planner {
     pub(crate) requested_elections: BTreeMap<PartitionKey, ElectionRequest>,
     /// Planned elections that wait for their leaders, or are being stored.
     pub(crate) leader_handovers: Handovers,
+    /// The hold on the leaderships of brokers that hibernation has stopped.
+    pub(crate) leader_hold: LeaderHold,
     /// Recovery elections and unclean elections that are comparing logs.
     pub(crate) recoveries: Recoveries,
     /// Partitions that stay without a leader after an etcd restore until their state is recovered, and the
@@ -163,13 +169,14 @@ impl Controller {
         if self.inputs.cluster == cluster {
             return;
         }
-        let topic_defaults = |cluster: &Cluster| (cluster.tiering(), cluster.default_factors());
+        let topic_defaults =
+            |cluster: &Cluster| (cluster.tiering(), cluster.default_factors(), cluster.confirmed_size());
         if self.inputs.cluster.as_ref().map(topic_defaults) != cluster.as_ref().map(topic_defaults) {
             self.planner.dirty.extend(self.inputs.topics.keys().cloned());
         }
-        let paused = |cluster: &Option<Cluster>| cluster.as_ref().map(|cluster| cluster.paused);
-        // If the KafkaCluster was created, deleted, paused or resumed, reconcile all topics and partitions.
-        if paused(&self.inputs.cluster) != paused(&cluster) {
+        let mode = |cluster: &Option<Cluster>| cluster.as_ref().map(|it| (it.paused, it.hibernation));
+        // If the KafkaCluster was created, deleted, paused, hibernated or resumed, reconcile all topics and partitions.
+        if mode(&self.inputs.cluster) != mode(&cluster) {
             self.planner.dirty.extend(self.inputs.topics.keys().cloned());
             self.planner.dirty_chunks.extend(self.inputs.chunks.objects().keys());
         } else {
@@ -234,6 +241,9 @@ impl Controller {
                 (known.deleted_for_good.clone(), known.deleted_by_clients.clone());
             *known == Broker { deleted_for_good, deleted_by_clients, ..broker.clone() }
         });
+        if broker.as_ref().is_some_and(|broker| broker.liveness == Liveness::Alive) {
+            self.inputs.lost_nodes.remove(&id);
+        }
         match broker {
             Some(broker) => self.inputs.brokers.insert(id, broker),
             None => self.inputs.brokers.remove(&id),
@@ -252,6 +262,17 @@ impl Controller {
     /// is also the last choice to replace a leader that a reassignment removes.
     pub fn set_available_from(&mut self, times: BTreeMap<i32, Timestamp>) {
         self.inputs.available_from = times;
+    }
+
+    /// Sets the brokers whose volumes are on a lost node, each with the name of that node. This only affects the
+    /// advice for offline partitions. Returns whether the brokers have changed.
+    pub fn set_lost_nodes(&mut self, nodes: BTreeMap<i32, String>) -> bool {
+        if self.inputs.lost_nodes == nodes {
+            return false;
+        }
+        self.inputs.lost_nodes = nodes;
+        self.planner.dirty_chunks.extend(self.inputs.chunks.objects().keys());
+        true
     }
 
     /// Returns the brokers whose disk usage and traffic the caller should request.
@@ -567,6 +588,14 @@ impl Inputs {
         topic_setting("unclean.leader.election.enable")
             .is_some_and(|row| effective(row, config, &cluster.config) == "true")
             && !self.is_unclean_election_withheld(topic, config)
+            // A replica that was out of sync may merely be the first to wake.
+            && cluster.hibernation == Hibernation::Awake
+    }
+
+    /// Returns the name of a partition's KafkaTopic for messages, or else its topic id.
+    pub(crate) fn owner_of(&self, key: PartitionKey) -> String {
+        let name = self.ids.get(&key.topic_id).and_then(BTreeSet::first);
+        name.cloned().unwrap_or_else(|| key.topic_id.to_string())
     }
 
     /// Returns the KafkaTopic that a partition belongs to.

@@ -42,12 +42,6 @@ impl Controller {
         state.isr.iter().filter(|member| member.broker != broker && self.is_up(member)).count()
     }
 
-    /// Returns the name of a partition's KafkaTopic for messages, or else its topic id.
-    pub(crate) fn owner_of(&self, key: PartitionKey) -> String {
-        let name = self.inputs.ids.get(&key.topic_id).and_then(BTreeSet::first);
-        name.cloned().unwrap_or_else(|| key.topic_id.to_string())
-    }
-
     /// Returns whether an ISR or ELR member's broker is alive, is not handing over leadership, and still has
     /// the log generation recorded in the ISR or ELR.
     fn is_up(&self, member: &Member) -> bool {

@@ -1,6 +1,6 @@
 //! Leader election for one partition (safety rules 2, 7 and 8).
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use milena_crds::elections::ElectionType;
 use milena_crds::partition::{Generation, Member, PartitionKey, PartitionState};
@@ -193,9 +193,15 @@ impl Election<'_> {
     }
 }
 
-/// Returns a message that explains why a partition has no leader and what to do.
+/// Returns a message that explains why a partition has no leader and what to do. `lost_nodes` names the
+/// nodes of the brokers that cannot be started.
 #[must_use]
-pub(crate) fn explain(key: PartitionKey, state: &PartitionState, brokers: &Brokers) -> String {
+pub(crate) fn explain(
+    key: PartitionKey,
+    state: &PartitionState,
+    brokers: &Brokers,
+    lost_nodes: &BTreeMap<i32, String>,
+) -> String {
     let mut reasons = Vec::new();
     if state.is_unproven() {
         let ids: Vec<String> = state.replicas.iter().map(ToString::to_string).collect();
@@ -206,6 +212,10 @@ pub(crate) fn explain(key: PartitionKey, state: &PartitionState, brokers: &Broke
     }
     for member in state.isr.iter().chain(&state.elr) {
         let id = member.broker;
+        if let Some(node) = lost_nodes.get(&id) {
+            reasons.push(format!("the volumes of broker {id} are on the lost node {node}"));
+            continue;
+        }
         reasons.push(match brokers.get(&id) {
             None => format!("broker {id} is not registered"),
             Some(broker) if broker.liveness == Liveness::Dead => format!("broker {id} is down, so start it"),

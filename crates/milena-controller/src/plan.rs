@@ -11,7 +11,7 @@ use k8s_openapi::{
 };
 use milena_crds::{
     KafkaPartitionsSpec,
-    cluster::MissingTopic,
+    cluster::{Hibernation, MissingTopic},
     elections::{ElectionRequest, ElectionType},
     partition::{PartitionKey, PartitionState},
     topic::KafkaTopicStatus,
@@ -175,6 +175,8 @@ pub struct Summary {
     pub unavailable_receivers: BTreeSet<i32>,
     /// Topics that block draining because they have more replicas than there are remaining brokers.
     pub too_wide_topics: Vec<String>,
+    /// Number of such topics that a confirmation of the scale-down would lower.
+    pub unconfirmed_topics: usize,
     /// Topics that keep a broker from being drained, because their reconciliation is paused
     /// (`milena.dev/paused`).
     pub paused_topics: Vec<String>,
@@ -300,6 +302,7 @@ impl Controller {
             staying: self.inputs.cluster.as_ref().map_or(0, |cluster| cluster.eligible_brokers().count()),
             unavailable_receivers: reassignments.unavailable_receivers(),
             too_wide_topics: names(&reassignments.blockers.too_wide),
+            unconfirmed_topics: self.count_unconfirmed_topics(),
             paused_topics: names(&reassignments.blockers.paused),
             settled: reassignments.settled.clone(),
             returning: reassignments.returning.clone(),
@@ -320,6 +323,7 @@ impl Controller {
     /// - A missing or soft-deleted topic expires.
     /// - New topics stop waiting for brokers.
     /// - A preferred leader election is due.
+    /// - Leaders that have not woken from a hibernation are replaced.
     /// - An automatic election stops waiting for log end offsets.
     /// - Brokers must be polled for their load.
     /// - The planning of a large topic, drain, join or rebalance continues.
@@ -339,6 +343,7 @@ impl Controller {
         kept.chain(startup_wait)
             .chain(disks)
             .chain(self.planner.automatic_elections_deadline(&self.inputs))
+            .chain(self.planner.leader_hold.deadline())
             .chain(deleted)
             .chain(self.planner.next_recovery_deadline())
             .chain(self.planner.placer.load_balancer.deadline())
@@ -373,8 +378,14 @@ impl Planner {
         }
         let mut requests = self.collect_election_requests(inputs);
         let is_due = self.enable_automatic_elections(inputs, &mut requests, now);
+        if self.leader_hold.update(inputs, now) {
+            self.dirty_chunks.extend(inputs.chunks.objects().keys());
+        }
         let mut writes = Writes::new(&inputs.chunks, &inputs.name, now);
         if inputs.cluster.is_some() {
+            for chunk in &self.dirty_chunks {
+                inputs.discount_sleep(*chunk, &mut writes);
+            }
             let tally = self.hold_elections(inputs, &mut writes, &requests);
             self.finish_election_requests(inputs, &requests, &tally, &mut plan);
             if is_due && requests.reached_preferred_limit() {
@@ -429,6 +440,7 @@ impl Planner {
         let suspended: BTreeSet<Uuid> =
             self.orphans.keys().copied().filter(|id| self.is_expiry_suspended(inputs, *id)).collect();
         let is_restored = cluster.restored.is_some() || inputs.rollback.rolled_back;
+        let is_awake = cluster.hibernation == Hibernation::Awake;
         for (id, since) in self.orphans.iter_mut().filter(|(id, _)| !deleted.contains(*id)) {
             let reported = cluster.missing.get(id).cloned();
             let new = since.is_none() && reported.is_none();
@@ -438,8 +450,9 @@ impl Planner {
             }
             // `since` is the time at which the topic went missing. After an etcd restore it comes from the
             // backup, and may be so old that the topic's data would be deleted at once. Reset it to the
-            // current time, but at most once per hour, because each reset causes a status write.
-            if is_restored && now.duration_since(since.0).as_hours() > 0 {
+            // current time, but at most once per hour, because each reset causes a status write. The same
+            // applies to a hibernation.
+            if (is_restored || !is_awake) && now.duration_since(since.0).as_hours() > 0 {
                 *since = Time(now);
             }
             let is_due = now.duration_since(since.0) >= MISSING_TOPIC_RETENTION;
@@ -486,6 +499,10 @@ impl Planner {
                 continue;
             };
             if held.partitions.contains(&key) {
+                continue;
+            }
+            if self.leader_hold.applies_to(&state, &inputs.brokers) {
+                leaders.extend(state.leader);
                 continue;
             }
             let elected_in = state.leader.and_then(|id| elected_in.get(&id)).copied();

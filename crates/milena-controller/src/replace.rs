@@ -10,7 +10,7 @@ use milena_crds::names;
 use milena_crds::partition::{Generation, PartitionKey, PartitionState};
 
 use crate::broker::Liveness;
-use crate::controller::Controller;
+use crate::controller::{Controller, Inputs};
 use crate::placement::Availability;
 
 /// Maximum number of partitions that the commands in a message name.
@@ -100,56 +100,12 @@ impl Controller {
         let mut unsafe_ones =
             hosted.filter_map(|(key, state)| Some((key, self.why_needed(broker, is_lost, key, &state)?)));
         let Some((key, why)) = unsafe_ones.next() else { return Ok(()) };
-        let (topic, remedy) = (self.owner_of(key), self.offline_remedy(broker, key).unwrap_or_default());
+        let (topic, remedy) =
+            (self.inputs.owner_of(key), self.inputs.offline_remedy(broker, key).unwrap_or_default());
         let count = unsafe_ones.count().saturating_add(1);
         Err(format!(
             "{count} partitions depend on their replica on broker {broker}; for example, partition {} of KafkaTopic {topic}: {why}{remedy}",
             key.partition
-        ))
-    }
-
-    /// Returns the commands that give up the records of an offline partition whose only replica is on `broker`,
-    /// together with those of its topic's other such partitions.
-    ///
-    /// An unclean election needs a live replica, so the partitions must be reassigned first. The volumes are
-    /// deleted only after both steps.
-    fn offline_remedy(&self, broker: i32, key: PartitionKey) -> Option<String> {
-        let view = self.inputs.view(self.inputs.cluster.as_ref()?);
-        let stored = view.chunks.partitions(key.topic_id).into_iter();
-        let stranded: BTreeMap<i32, PartitionState> = stored
-            .filter_map(|stored| Some((stored.partition, stored.state?)))
-            .filter(|(_, state)| state.leader.is_none() && state.original() == [broker])
-            .enumerate()
-            .filter(|(index, (partition, _))| *index < MAX_NAMED_PARTITIONS || *partition == key.partition)
-            .map(|(_, found)| found)
-            .collect();
-        stranded.get(&key.partition)?;
-        let is_up = |id: &i32| *id != broker && view.availability(*id) == Availability::Up;
-        let live = view.cluster.eligible_brokers().filter(is_up).min_by_key(|id| view.chunks.in_use(*id))?;
-        let annotate = |annotation: &str, value: String| {
-            let (kubectl, topic) = (self.inputs.kubectl(), self.owner_of(key));
-            format!("`{kubectl} annotate --overwrite mkt {topic} '{annotation}={value}'`")
-        };
-        let unmoved = stranded.iter().filter(|(_, state)| !state.replicas.iter().any(is_up));
-        let moves = Moves(unmoved.map(|(partition, _)| (*partition, vec![live])).collect());
-        // A request that names the leader epoch is never ignored as the repetition of an earlier request.
-        let elections = stranded.iter().map(|(&partition, state)| {
-            let leader_epoch = moves.0.get(&partition).map_or(state.leader_epoch, |target| {
-                state.reassign(target).map_or(state.leader_epoch, |next| next.leader_epoch)
-            });
-            ElectionRequest { kind: ElectionType::Unclean, partition, leader_epoch: Some(leader_epoch) }
-                .to_string()
-        });
-        let elect = annotate(names::ELECT_LEADERS, elections.collect::<Vec<_>>().join(","));
-        let reassign = match moves.0.is_empty() {
-            true => String::new(),
-            false => {
-                let command = annotate(names::REASSIGN, moves.to_string());
-                format!("reassign the partition to a live broker with {command}, and then ")
-            }
-        };
-        Some(format!(
-            ". Bring the broker back, or give up the partition's records: {reassign}request an unclean election with {elect}"
         ))
     }
 
@@ -192,5 +148,64 @@ impl Controller {
                  them into sync, or add a replica"
             )
         })
+    }
+}
+
+impl Inputs {
+    /// Returns what to do about an offline partition, if every replica that could lead is on a lost node.
+    pub(crate) fn lost_node_remedy(&self, key: PartitionKey, state: &PartitionState) -> Option<String> {
+        let mut members = state.isr.iter().chain(&state.elr).map(|member| member.broker);
+        let first = members.clone().next()?;
+        if !members.all(|id| self.lost_nodes.contains_key(&id)) {
+            return None;
+        }
+        let general = ". Bring the node back, or give up the records that no other broker has: request an unclean \
+                       election, after reassigning the partition if none of its replicas is on a live broker";
+        Some(self.offline_remedy(first, key).unwrap_or_else(|| general.to_owned()))
+    }
+
+    /// Returns the commands that give up the records of an offline partition whose only replica is on `broker`,
+    /// together with those of its topic's other such partitions.
+    ///
+    /// An unclean election needs a live replica, so the partitions must be reassigned first. The volumes are
+    /// deleted only after both steps.
+    fn offline_remedy(&self, broker: i32, key: PartitionKey) -> Option<String> {
+        let view = self.view(self.cluster.as_ref()?);
+        let stored = view.chunks.partitions(key.topic_id).into_iter();
+        let stranded: BTreeMap<i32, PartitionState> = stored
+            .filter_map(|stored| Some((stored.partition, stored.state?)))
+            .filter(|(_, state)| state.leader.is_none() && state.original() == [broker])
+            .enumerate()
+            .filter(|(index, (partition, _))| *index < MAX_NAMED_PARTITIONS || *partition == key.partition)
+            .map(|(_, found)| found)
+            .collect();
+        stranded.get(&key.partition)?;
+        let is_up = |id: &i32| *id != broker && view.availability(*id) == Availability::Up;
+        let live = view.cluster.eligible_brokers().filter(is_up).min_by_key(|id| view.chunks.in_use(*id))?;
+        let annotate = |annotation: &str, value: String| {
+            let (kubectl, topic) = (self.kubectl(), self.owner_of(key));
+            format!("`{kubectl} annotate --overwrite mkt {topic} '{annotation}={value}'`")
+        };
+        let unmoved = stranded.iter().filter(|(_, state)| !state.replicas.iter().any(is_up));
+        let moves = Moves(unmoved.map(|(partition, _)| (*partition, vec![live])).collect());
+        // A request that names the leader epoch is never ignored as the repetition of an earlier request.
+        let elections = stranded.iter().map(|(&partition, state)| {
+            let leader_epoch = moves.0.get(&partition).map_or(state.leader_epoch, |target| {
+                state.reassign(target).map_or(state.leader_epoch, |next| next.leader_epoch)
+            });
+            ElectionRequest { kind: ElectionType::Unclean, partition, leader_epoch: Some(leader_epoch) }
+                .to_string()
+        });
+        let elect = annotate(names::ELECT_LEADERS, elections.collect::<Vec<_>>().join(","));
+        let reassign = match moves.0.is_empty() {
+            true => String::new(),
+            false => {
+                let command = annotate(names::REASSIGN, moves.to_string());
+                format!("reassign the partition to a live broker with {command}, and then ")
+            }
+        };
+        Some(format!(
+            ". Bring the broker back, or give up the partition's records: {reassign}request an unclean election with {elect}"
+        ))
     }
 }

@@ -168,7 +168,7 @@ impl Controller {
 
     /// Returns a message that explains why a broker cannot restart now and what to do.
     fn explain(&self, broker: i32, pod: &str, need: &BlockingPartition) -> String {
-        let (topic, partition) = (self.owner_of(need.key), need.key.partition);
+        let (topic, partition) = (self.inputs.owner_of(need.key), need.key.partition);
         let (down, behind): (Vec<i32>, Vec<i32>) = need.missing.iter().partition(|id| self.is_down(**id));
         let (sick, behind): (Vec<i32>, Vec<i32>) = behind.iter().partition(|id| self.is_sick(**id));
         let list = |ids: &[i32]| ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");

@@ -121,7 +121,10 @@ pub(crate) fn of_partitions(
         return TopicReadiness { ready: true, ..TopicReadiness::not_ready(Reason::Ready, message) };
     };
     let key = PartitionKey { topic_id, partition: first.partition };
-    let cause = first.state.iter().map(|state| explain(key, state, &inputs.brokers));
+    let cause = first.state.iter().map(|state| {
+        let remedy = inputs.lost_node_remedy(key, state).unwrap_or_default();
+        format!("{}{remedy}", explain(key, state, &inputs.brokers, &inputs.lost_nodes))
+    });
     let awaited = planner.awaited_log_ends(inputs, key).into_iter();
     let awaited = awaited.map(|id| format!("the election is waiting for the log end offset of broker {id}"));
     let why = cause.chain(repeated_election_hint(key, inputs)).chain(awaited).collect::<Vec<_>>().join("; ");
@@ -279,6 +282,7 @@ pub(crate) fn unready_event(
         Reason::ClusterNotFound,
         Reason::WaitingForBrokers,
         Reason::TakingOver,
+        Reason::Hibernated,
         Reason::Paused,
     ];
     if readiness.ready || same || quiet.contains(&readiness.reason) {

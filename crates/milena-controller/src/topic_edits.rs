@@ -1,8 +1,8 @@
 //! The controller's changes to the spec of a KafkaTopic.
 //!
 //! `spec.replicas` is the only record of whether a topic's replication factor was chosen or follows the default, and
-//! earlier releases obey it too. So the controller removes it from an internal topic whose default has risen, and sets
-//! it if a user assigns fewer replicas than the default.
+//! earlier releases obey it too. So the controller removes it from an internal topic whose default has risen or that a
+//! scale-down lowers, and sets it if a user assigns fewer replicas than the default.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -93,9 +93,19 @@ impl ClusterView<'_> {
         if found.is_empty() || self.brokers.is_empty() || self.cluster.are_moves_paused(object) {
             return None;
         }
-        self.follow_default(name, object)
+        self.release_factor(name, object)
+            .or_else(|| self.follow_default(name, object))
             .or_else(|| self.keep_assigned_factor(name, object, found))
             .or_else(|| self.exempt_reassigned(name, object, found))
+    }
+
+    /// Removes `spec.replicas` from an internal topic that a confirmed scale-down lowers.
+    fn release_factor(&self, name: &str, object: &KafkaTopic) -> Option<TopicEdit> {
+        if !self.cluster.releases_factor(object) {
+            return None;
+        }
+        let config = self.replace_generated_min_in_sync(object, self.cluster.size()).unwrap_or_default();
+        Some(TopicEdit { replicas: None, config, ..TopicEdit::new(name, object) })
     }
 
     /// Exempts reassigned partitions from a `spec.replicas` that [`Self::keep_assigned_factor`] has set. The user has
@@ -137,19 +147,21 @@ impl ClusterView<'_> {
         if Some(default) > recorded && annotation(object, names::ASSIGN).is_none() {
             edit.replicas = edit.replicas.filter(|replicas| *replicas >= default);
         }
-        edit.config = self.replace_generated_min_in_sync(object).unwrap_or_default();
+        if let Some(replicas) = object.spec.replicas {
+            edit.config = self.replace_generated_min_in_sync(object, replicas).unwrap_or_default();
+        }
         Some(edit)
     }
 
-    /// Replaces a `min.insync.replicas` that was generated from the broker config, if it requires all replicas. It
+    /// Replaces a `min.insync.replicas` that was generated from the broker config, if it requires all `replicas`. It
     /// would stay 1 with 3 replicas, or block writes while one of 2 brokers restarts.
-    fn replace_generated_min_in_sync(&self, object: &KafkaTopic) -> Option<Changes> {
+    fn replace_generated_min_in_sync(&self, object: &KafkaTopic, replicas: i32) -> Option<Changes> {
         let key = internal_min_in_sync_key(object.topic_name())?;
         let parse = |text: &str| text.trim().parse::<i32>().ok();
         let configured = self.cluster.config.get(key).and_then(|value| parse(value.as_str()));
         let uncapped = configured.or_else(|| parse(broker_setting(key)?.default?))?;
         let current = parse(object.spec.config.get(MIN_IN_SYNC)?.as_str())?;
-        ((object.spec.replicas?..=uncapped).contains(&current) && configured != Some(current))
+        ((replicas..=uncapped).contains(&current) && configured != Some(current))
             .then(|| [(MIN_IN_SYNC, configured.map(|value| value.to_string()))].into())
     }
 

@@ -8,6 +8,7 @@ reasons! {
     "All resources" {
         Ready => "There is no problem to report.",
         Digest => "In `Recorded`: the message has the digest of the annotation `milena.dev/accepted-spec`, or `none`.",
+        Hibernated => "The KafkaCluster is [hibernated](../guides/hibernation.md). Other resources and upgrades that need its brokers wait.",
     }
     "Damaged records" {
         Repairing => "A broker is replacing damaged records with a good copy.",
@@ -44,6 +45,8 @@ reasons! {
     }
     "KafkaCluster: Ready" {
         Starting Scaling => "Pods are being created or are starting.",
+        Hibernating => "Brokers are stopping, because `spec.hibernate` is true.",
+        LocalVolumes => "`spec.hibernate` waits for a [confirmation](../guides/hibernation.md#local-volumes).",
         RollingUpdate => "Brokers are restarting one at a time.",
         ScalingDown => "Partitions are moving off the brokers to be removed.",
         ScaleDownBlocked => "A topic has more replicas than there would be brokers, is paused or is not restored yet, or the remaining volumes are too small.",
@@ -110,6 +113,7 @@ reasons! {
         PartitionFailing => "Tiering of one partition keeps failing.",
         Behind => "A closed segment has waited 15 minutes for its upload.",
         NoMoment => "No consistent restore point was written for a minute, or the latest one excepts a topic.",
+        NoFinalRestorePoint => "The cluster hibernated without a final restore point.",
         TransportFallback => "The bucket was too slow for `object-storage` topics, or an object was missing or damaged. They are replicated directly.",
         NotConfigured => "Partitions have records in a bucket, but `spec.objectStorage` was removed.",
         RemoteDataUnavailable => "A partition's manifest is missing or outdated, or lists missing objects.",
@@ -121,6 +125,7 @@ reasons! {
         Failing => "A broker reported an error without a recognized reason.",
     }
     "KafkaCluster: other conditions" {
+        Waking => "In `Hibernated`: brokers are starting again. Upgrades wait for them, for up to 10 minutes.",
         PartitionsNotServed => "A log directory failed, or logs cannot be opened.",
         DiskHung DiskSlow => "A broker's volume completes nothing, or is much slower than the others. The broker has given up its leaderships and left the ISRs.",
         VolumesGrow => "Volumes are expanding.",
@@ -273,6 +278,7 @@ reasons! {
         EarlierRecords => "A new KafkaTopic adopted existing records.",
         RestoreDeclared OlderStates => "An etcd restore was declared or detected.",
         StatesRestored RestoreOver => "Partition states were recovered.",
+        ScaledDown => "A scale-down that `milena.dev/confirm-scale-down` confirmed has moved all replicas.",
         RestoredWithout => "States were recovered without an excluded broker.",
         PutBack => "The operator reverted an external change to one of its resources.",
         Adopted => "The cluster adopted a restored or orphaned resource.",

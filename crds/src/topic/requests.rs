@@ -30,7 +30,8 @@ enum Form {
 }
 
 /// The annotations whose one-time requests would be harmful to repeat, each with the format of its value.
-const ANNOTATIONS: [(&str, Form); 8] = [
+const ANNOTATIONS: [(&str, Form); 9] = [
+    (names::CONFIRM_SCALE_DOWN, Form::Whole),
     (names::REBALANCE, Form::Whole),
     (names::ELECT_LEADERS, Form::List),
     (names::REPLACE_BROKERS, Form::List),

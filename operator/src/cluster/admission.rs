@@ -16,7 +16,7 @@ use super::listeners::{self, PodLocation, ResolvedListeners};
 use super::status::ReconcileResult;
 use super::steps::BUDGETS;
 use super::validate::{self, Invalid, ResolvedCluster};
-use super::{Observed, POLL_INTERVAL, apply, drain, is_paused, status, template_revisions};
+use super::{Observed, POLL_INTERVAL, apply, drain, hibernation, is_paused, status, template_revisions};
 use crate::accepted;
 use crate::context::Context;
 use crate::error::Error;
@@ -52,7 +52,10 @@ pub(crate) async fn review(
         Some(mut accepted) => {
             let problems = match check(handle, context, observed) {
                 Ok(_) if is_unchanged => Vec::new(),
-                Ok(cluster) => throttled_dry_run(context, observed, cluster, last).await,
+                Ok(cluster) => match hibernation::check(context, observed, &cluster).await {
+                    Ok(()) => throttled_dry_run(context, observed, cluster, last).await,
+                    Err(problem) => vec![problem],
+                },
                 Err(problem) => vec![problem],
             };
             if problems.is_empty() {
@@ -60,6 +63,10 @@ pub(crate) async fn review(
             } else {
                 accepted.spec = revoke_access(context, observed).await.unwrap_or(accepted.spec);
                 accepted.spec.storage.delete_with_cluster &= spec.storage.delete_with_cluster;
+                // A mistake elsewhere in the spec must not keep the cluster asleep.
+                if accepted.spec.hibernates() && !spec.hibernates() {
+                    accepted.spec.hibernate = spec.hibernate;
+                }
             }
             (Some(accepted), problems)
         }
@@ -125,7 +132,11 @@ async fn first_spec(
             *count = running.ids.end.saturating_sub(running.ids.start);
         }
     }
-    (Some(Accepted::new(&requested.metadata, spec)), Vec::from_iter(blocked))
+    let unconfirmed = hibernation::check(context, observed, &cluster).await.err();
+    if unconfirmed.is_some() {
+        spec.hibernate = None;
+    }
+    (Some(Accepted::new(&requested.metadata, spec)), blocked.into_iter().chain(unconfirmed).collect())
 }
 
 fn validate_request(context: &Context, observed: &Observed) -> Result<ResolvedCluster, Invalid> {
@@ -175,11 +186,17 @@ fn check_scale_down(
     let blockers = handle.state().controller.scale_down_blockers(&Cluster::from(requested));
     let summary = Summary {
         staying: i32::try_from(blockers.staying).unwrap_or(i32::MAX),
-        too_wide_topics: blockers.too_wide.into_iter().take(MAX_NAMED_TOPICS).collect(),
+        unconfirmed_topics: blockers.unconfirmed.len(),
+        too_wide_topics: blockers
+            .too_wide
+            .into_iter()
+            .chain(blockers.unconfirmed)
+            .take(MAX_NAMED_TOPICS)
+            .collect(),
         paused_topics: blockers.paused.into_iter().take(MAX_NAMED_TOPICS).collect(),
         ..Summary::default()
     };
-    let Some(why) = drain::blocked_reason(&summary) else { return Ok(()) };
+    let Some(why) = drain::blocked_scale_down_reason(requested, &summary) else { return Ok(()) };
     Err(Invalid { reason: Reason::ScaleDownBlocked, message: status::scale_down_blocked(cluster, &why) })
 }
 

@@ -3,7 +3,7 @@
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::ResourceExt as _;
 use milena_crds::names;
-use milena_crds::topic::requests::plain;
+use milena_crds::topic::requests::{HasCompletedRequests as _, plain};
 use milena_crds::v1alpha1::KafkaCluster;
 use milena_reasons::Reason;
 use milena_reasons::condition_type::BROKERS_EMPTY;
@@ -37,6 +37,9 @@ fn drain_state(cluster: &KafkaCluster, text: &str, summary: &Summary) -> (&'stat
         return ("True", Reason::BrokersEmpty, message);
     }
     let left = left.join(", ");
+    if cluster.spec.hibernates() {
+        return ("False", Reason::Hibernated, format!("{left}; the drain continues when the cluster wakes"));
+    }
     if is_paused(cluster) {
         return (
             "False",
@@ -86,8 +89,36 @@ pub(crate) fn progress(summary: &Summary) -> String {
     )
 }
 
+/// Returns why a scale-down cannot finish and how to fix that, or None if it can.
+pub(crate) fn blocked_scale_down_reason(cluster: &KafkaCluster, summary: &Summary) -> Option<String> {
+    let why = blocked_reason(summary)?;
+    let topics = match summary.unconfirmed_topics {
+        0 => return Some(why),
+        1 => "1 topic names".to_owned(),
+        count => format!("{count} topics name"),
+    };
+    Some(format!(
+        "{topics} no replication factor and would lose replicas until the cluster grows again. To allow that, run \
+         `{} annotate --overwrite mkc {} {}={} --field-manager=flux-client-side-apply`. Without it, {why}",
+        status::kubectl(cluster),
+        cluster.name_any(),
+        names::CONFIRM_SCALE_DOWN,
+        unused_confirmation(cluster)
+    ))
+}
+
+/// Returns a value that confirms a scale-down to the cluster's broker count, and that has not been carried out.
+fn unused_confirmation(cluster: &KafkaCluster) -> String {
+    let brokers = cluster.spec.broker_count();
+    let completed = cluster.carried_out().and_then(|all| all.get(names::CONFIRM_SCALE_DOWN));
+    std::iter::once(brokers.to_string())
+        .chain((2..u32::MAX).map(|number| format!("{brokers}#{number}")))
+        .find(|value| completed.is_none_or(|completed| !completed.contains(value)))
+        .unwrap_or_default()
+}
+
 /// Returns why partitions cannot be moved off brokers and how to fix that, or None if they can.
-pub(crate) fn blocked_reason(summary: &Summary) -> Option<String> {
+fn blocked_reason(summary: &Summary) -> Option<String> {
     let mut all = Vec::new();
     if !summary.too_wide_topics.is_empty() {
         all.push(format!(

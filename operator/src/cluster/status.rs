@@ -28,7 +28,7 @@ use super::replace::Replacement;
 use super::roll::RollStatus;
 use super::stateful_sets::StatefulSets;
 use super::validate::ResolvedCluster;
-use super::{build, drain, events, is_paused, object_storage};
+use super::{build, drain, events, hibernation, is_paused, object_storage};
 use crate::accepted;
 use crate::api::{MANAGER, status_patch, with_timeout};
 use crate::context::Context;
@@ -118,7 +118,16 @@ pub(crate) async fn report(
         let accepted = accepted_condition(&state);
         (cluster, summarize(&state), StatefulSets::among(&state.owned), state.shared_nodes.clone(), accepted)
     };
-    let mut verdict = readiness(&cluster, &summary, &sets, findings);
+    let has_terminating_pods = handle.state().brokers.has_terminating_pods();
+    let hibernated = hibernation::condition(&cluster, &sets, has_terminating_pods, now());
+    let mut verdict = hibernated
+        .as_ref()
+        .and_then(|condition| hibernation_readiness(condition, &findings.failures))
+        .unwrap_or_else(|| readiness(&cluster, &summary, &sets, findings));
+    let bucket = match hibernated.as_ref().is_some_and(|condition| condition.status == "True") {
+        true => hibernation::backup_condition(&cluster, &summary),
+        false => object_storage::condition(&cluster, &summary.object_storage),
+    };
     if let Some(pod_failure) =
         findings.pod_failure.as_ref().filter(|_| !verdict.ready && findings.failures.problems.is_empty())
     {
@@ -138,6 +147,7 @@ pub(crate) async fn report(
         shared.map(|message| FalseCondition { type_: BROKERS_APART, reason: Reason::SharedNode, message });
     let notes = findings.notes.iter().cloned().chain(apart);
     let more = notes.map(|note| condition(&cluster, note.type_, "False", note.reason, note.message));
+    let more = bucket.into_iter().chain(hibernated).chain(more);
     let recorded = condition(&cluster, RECORDED, "True", Reason::Digest, findings.digests.clone());
     let mut wanted =
         status(&cluster, summary, &sets, &verdict, findings, more.chain(accepted).chain([recorded]));
@@ -211,6 +221,18 @@ fn keep_previous_fields(cluster: &KafkaCluster, findings: &ReconcileResult, want
     }
 }
 
+/// Computes the `Ready` condition from the `Hibernated` condition, unless the cluster is waking or has a problem.
+/// Stopping brokers read the reason `Hibernating`, so no problem replaces it.
+fn hibernation_readiness(hibernated: &Condition, failures: &Failures) -> Option<Readiness> {
+    let reason = Reason::parse(&hibernated.reason)?;
+    let message = match (reason, failures.summary()) {
+        (Reason::Hibernating, Some(problem)) => format!("{}; {}", hibernated.message, problem.message),
+        (Reason::Hibernating | Reason::Hibernated, None) => hibernated.message.clone(),
+        _ => return None,
+    };
+    Some(Readiness { ready: false, is_normal: true, reason, message })
+}
+
 /// Computes the `Ready` condition. A refused spec and failed steps take precedence over the brokers' state.
 fn readiness(
     cluster: &KafkaCluster,
@@ -224,7 +246,7 @@ fn readiness(
         return no(problem.reason, problem.message);
     }
     if let Some(blocked) = findings.built.as_ref().filter(|built| built.scale_down_blocked()) {
-        return match drain::blocked_reason(summary) {
+        return match drain::blocked_scale_down_reason(cluster, summary) {
             None => soon(Reason::ScalingDown, scaling_down(blocked, summary)),
             Some(why) => no(Reason::ScaleDownBlocked, scale_down_blocked(blocked, &why)),
         };
@@ -252,6 +274,7 @@ fn readiness(
         let message = format!("{ready} of {wanted} brokers are ready; check {bucket}the pods: `{pods}`");
         return match previous_reason(cluster).map_or(Some(Reason::Starting), Reason::parse) {
             Some(Reason::Scaling | Reason::Starting | Reason::PodsRefused) => soon(Reason::Starting, message),
+            Some(Reason::Hibernating | Reason::Hibernated) => soon(Reason::Starting, message),
             Some(Reason::RollingUpdate) => soon(Reason::RollingUpdate, message),
             _ => no(Reason::BrokersNotReady, message),
         };
@@ -281,7 +304,7 @@ fn readiness(
 }
 
 /// Returns the start of a `kubectl` command that works in any current namespace.
-fn kubectl(cluster: &KafkaCluster) -> String {
+pub(super) fn kubectl(cluster: &KafkaCluster) -> String {
     format!("kubectl -n {}", cluster.namespace().unwrap_or_default())
 }
 
@@ -304,6 +327,12 @@ fn scaling_down(cluster: &ResolvedCluster, summary: &Summary) -> String {
 
 pub(super) fn scale_down_blocked(cluster: &ResolvedCluster, why: &str) -> String {
     let (wanted, runs) = (cluster.spec.broker_count(), cluster.pools.pods.len());
+    if wanted == 0 {
+        return format!(
+            "cannot scale down from {runs} to 0 brokers, because the partitions would have nowhere to go. To stop the \
+             brokers and keep their data, revert the number of brokers and set spec.hibernate: true"
+        );
+    }
     if cluster.pools.wanted.len() + cluster.pools.retiring.len() > 1 {
         return format!(
             "cannot scale down from {runs} to {wanted} brokers: {why}; or revert spec.brokers and \
@@ -348,7 +377,6 @@ fn status(
             .chain(members_condition(cluster, &summary))
             .chain(balanced_condition(cluster, &summary))
             .chain(rebalanced_condition(cluster, &summary))
-            .chain(object_storage::condition(cluster, &summary.object_storage))
             .chain(more)
             .collect(),
         observed_generation: cluster.metadata.generation,

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use kube::ResourceExt as _;
 use milena_crds::topic::requests::HasCompletedRequests as _;
 use milena_crds::{KafkaClusterSpec, names};
+use milena_reasons::Reason;
 use milena_reasons::condition_type::{LISTENERS, SPEC_APPLIED, UPGRADED, VOLUMES_RESIZED};
 
 use super::build::{self, DesiredObject};
@@ -17,8 +18,8 @@ use super::stateful_sets::{STATEFUL_SETS, list_pods};
 use super::status::ReconcileResult;
 use super::validate::{self, ResolvedCluster};
 use super::{
-    Observed, POLL_INTERVAL, ReconcilerState, apply, is_paused, lost_nodes, pod_diagnostics, roll,
-    template_revisions, upgrade, volumes,
+    Observed, POLL_INTERVAL, ReconcilerState, apply, hibernation, is_paused, lost_nodes, pod_diagnostics,
+    roll, template_revisions, upgrade, volumes,
 };
 use crate::context::Context;
 use crate::error::Error;
@@ -40,7 +41,7 @@ const ACCOUNT: [&str; 3] = ["serviceaccounts", "roles", "rolebindings"];
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Rollout {
     Active,
-    /// An upgrade has stopped partway, or the cluster is paused.
+    /// An upgrade has stopped partway, or the cluster is paused or hibernated.
     Suspended,
 }
 
@@ -60,6 +61,7 @@ impl Steps<'_> {
         let is_paused = is_paused(&observed.cluster);
         let why = match is_paused {
             true => "the cluster is paused",
+            false if observed.cluster.spec.hibernates() => "the cluster is hibernated",
             false => "the cluster could not be reconciled: see the Ready condition",
         };
         self.findings.replacement = Replacement::before(&observed.cluster, why);
@@ -88,12 +90,21 @@ impl Steps<'_> {
         let volumes = self.resize_volumes(&mut cluster).await;
         let Some(desired) = self.build(&cluster, rollout.unwrap_or(Rollout::Active)) else { return };
         self.apply_supporting_objects(&cluster, &desired, has_listeners).await;
+        if cluster.spec.hibernates() {
+            self.saved.unready_since = None;
+            if hibernation::is_announced(&observed.cluster) {
+                self.update_brokers(&cluster, &desired, rollout.and(Some(Rollout::Suspended)), volumes).await;
+            }
+            return;
+        }
         let updated = self.update_brokers(&cluster, &desired, rollout, volumes).await;
 
+        let Some(lost) = self.explain_unready_pods(&cluster).await else { return };
+        if handle.state().controller.set_lost_nodes(lost.iter().cloned().collect()) {
+            handle.wake_partitions.notify_one();
+        }
         // A broker whose node is lost is down already, so its replacement does not wait for the update.
-        if let Some(lost) = self.explain_unready_pods(&cluster).await
-            && (updated.is_some() || !lost.is_empty())
-        {
+        if updated.is_some() || !lost.is_empty() {
             self.replace_volumes(&cluster, &lost).await;
         }
     }
@@ -142,6 +153,9 @@ impl Steps<'_> {
             self.apply(cluster, &others, STATEFUL_SETS).await;
             return None;
         }
+        let scaled =
+            hibernation::scale_retiring_pools(self.handle, self.context, self.observed, cluster).await;
+        self.findings.failures.check("StatefulSets of removed pools", scaled);
         self.apply(cluster, desired, STATEFUL_SETS).await.then_some(())?;
         self.prune(cluster, desired, STATEFUL_SETS).await;
         self.findings.built = Some(cluster.clone());
@@ -226,7 +240,11 @@ impl Steps<'_> {
             return false;
         }
         self.findings.evaluated.push(LISTENERS);
-        let Some(served) = served else { return true };
+        let Some(mut served) = served else { return true };
+        if cluster.spec.hibernates() {
+            // A broker without a pod has no node address.
+            served.plan.problems.retain(|problem| problem.reason != Reason::AddressUnknown);
+        }
         self.findings.failures.problems.extend(served.problem());
         self.findings.check_again_in(Some(served.next_check(cluster)));
         !self.findings.listeners.insert(served).lacks_secret_access

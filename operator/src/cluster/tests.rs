@@ -1,5 +1,6 @@
 //! Tests of the steps without I/O: validate, build and diff.
 
+mod hibernation;
 mod pods;
 mod pools;
 mod services;
@@ -397,6 +398,22 @@ fn only_reverted_drift_is_reported() {
 fn update_strategy_is_on_delete() {
     let set = stateful_set(small());
     assert_eq!(set.data["spec"]["updateStrategy"], json!({ "type": "OnDelete" }));
+}
+
+#[test]
+fn disruption_budget_omits_drained_brokers() {
+    for (drained, evictable, protected, min_available) in [
+        (&[1, 3, 7][..], Evictable::Any, &["demo-0", "demo-2"][..], 1),
+        (&[1, 3], Evictable::None, &["demo-0", "demo-2"], 2),
+        (&[0, 1, 2, 3], Evictable::Any, &[""], 0),
+    ] {
+        let mut cluster = resolved(json!({ "brokers": 4, "storage": { "size": "1Gi" } }));
+        cluster.drained = drained.iter().copied().collect();
+        let all = build(&cluster, evictable, None).unwrap();
+        let spec = &find(&all, "PodDisruptionBudget", "demo").data["spec"];
+        assert_eq!(spec["selector"]["matchExpressions"][0]["values"], json!(protected));
+        assert_eq!((&spec["minAvailable"], &spec["maxUnavailable"]), (&json!(min_available), &Value::Null));
+    }
 }
 
 #[test]

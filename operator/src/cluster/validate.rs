@@ -56,6 +56,8 @@ pub(crate) struct ResolvedCluster {
     pub has_connects: bool,
     /// Whether brokers are ready but none of their pods is, for example because of a sidecar.
     pub serves_only_in_unready_pods: bool,
+    /// The brokers that `milena.dev/empty-brokers` names and that have no replica left.
+    pub drained: BTreeSet<i32>,
     /// The operator's defaults.
     pub defaults: Defaults,
     /// Why `spec.zookeeper` is ignored, if it is.
@@ -226,6 +228,7 @@ pub(crate) fn resolve(
         has_mirrors: false,
         has_connects: false,
         serves_only_in_unready_pods: false,
+        drained: BTreeSet::new(),
         defaults: defaults.clone(),
     })
 }

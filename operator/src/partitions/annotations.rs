@@ -43,7 +43,8 @@ pub(crate) fn start_removals(
     let Some(cluster) = state.cluster.clone() else { return };
     let mut removals = Vec::new();
     let rebalance = rebalance.and_then(CompletedRequest::rebalance);
-    if let Some(done) = plan.restored.take().map(CompletedRequest::restore).or(rebalance)
+    let scale_down = state.controller.completed_scale_down().map(CompletedRequest::scale_down);
+    if let Some(done) = plan.restored.take().map(CompletedRequest::restore).or(rebalance).or(scale_down)
         && state.removing_requests.insert(None)
     {
         removals.push(finish_cluster_request(context.clone(), Arc::clone(handle), cluster, done).boxed());
@@ -195,6 +196,18 @@ impl CompletedRequest {
         let message = "Recovery from the etcd restore is complete: every partition has the latest state that its replicas \
              knew. Passwords and ACLs that were revoked after the backup may be back";
         Self { annotation: names::RESTORED, value, reason: Reason::RestoreOver, message: message.to_owned() }
+    }
+
+    /// Describes a confirmed scale-down after all replicas have left the removed brokers.
+    fn scale_down(value: &str) -> Self {
+        let message = "All replicas are on the remaining brokers. Topics that name no replication factor gain replicas \
+             again when the cluster grows";
+        Self {
+            annotation: names::CONFIRM_SCALE_DOWN,
+            value: value.to_owned(),
+            reason: Reason::ScaledDown,
+            message: message.to_owned(),
+        }
     }
 
     /// Describes a rebalance, if it has finished.

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use milena_cluster_protocol::disk_health::DiskFault;
+use milena_cluster_protocol::lease::ClusterStop;
 use milena_controller::{BalanceStatus, Evictable, RebalanceStatus};
 use milena_crds::{cluster::MissingTopic, restore::DeclaredRestore, rollback::RollbackReport};
 
@@ -57,6 +58,8 @@ pub(crate) struct Summary {
     pub unavailable_receivers: BTreeSet<i32>,
     /// Topics that block draining, because they have more replicas than there are remaining brokers.
     pub too_wide_topics: Vec<String>,
+    /// Number of such topics that a confirmation of the scale-down would lower.
+    pub unconfirmed_topics: usize,
     /// Paused topics that block the draining of a broker, because the operator does not move their replicas.
     pub paused_topics: Vec<String>,
     /// An explanation if the remaining brokers lack the space for a drain.
@@ -80,6 +83,8 @@ pub(crate) struct Summary {
     pub damage: BTreeMap<i32, String>,
     /// The broker that steps aside because of its disk.
     pub sick_disk: Option<(i32, DiskFault)>,
+    /// The result of the final restore point, if the whole cluster has stopped.
+    pub cluster_stop: Option<ClusterStop>,
 }
 
 /// Computes the summary from the cached state.
@@ -89,7 +94,7 @@ pub(crate) fn summarize(state: &State) -> Summary {
     let brokers = state.cluster.as_ref().map(|cluster| cluster.spec.broker_ids()).unwrap_or_default();
     let annotations = state.cluster.as_ref().and_then(|cluster| cluster.metadata.annotations.as_ref());
     let unready = state.brokers.unready();
-    Summary {
+    let summary = Summary {
         topics: size(summary.topics),
         partitions: size(summary.partitions),
         offline: size(summary.offline),
@@ -118,6 +123,7 @@ pub(crate) fn summarize(state: &State) -> Summary {
         draining: summary.draining.into_iter().map(|(id, replicas)| (id, size(replicas))).collect(),
         unavailable_receivers: summary.unavailable_receivers,
         too_wide_topics: summary.too_wide_topics,
+        unconfirmed_topics: summary.unconfirmed_topics,
         paused_topics: summary.paused_topics,
         drain_shortfall: summary.drain_shortfall,
         rebalance: summary.rebalance,
@@ -129,5 +135,18 @@ pub(crate) fn summarize(state: &State) -> Summary {
         object_storage: state.brokers.object_storage(),
         damage: state.brokers.damage(),
         sick_disk: state.brokers.sick_disk(),
+        cluster_stop: state.brokers.cluster_stop(),
+    };
+    if state.is_hibernated() {
+        // Nothing is expected to be available, and only running brokers could clear these alerts.
+        return Summary {
+            offline: 0,
+            under_replicated: 0,
+            held: 0,
+            balance: None,
+            sick_disk: None,
+            ..summary
+        };
     }
+    summary
 }

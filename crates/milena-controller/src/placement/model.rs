@@ -94,6 +94,8 @@ pub(crate) struct Partition {
     pub(crate) mobility: Mobility,
     /// The default replication factor, if the partition should get replicas to reach it.
     pub(crate) raised_to: Option<usize>,
+    /// The number of remaining brokers, if the partition has more replicas and a drain may drop the surplus.
+    pub(crate) lowered_to: Option<usize>,
 }
 
 impl Partition {

@@ -360,9 +360,12 @@ fn drain(model: &mut Model, topic: Uuid, partition: &mut Partition, blockers: &m
     }
     if partition.mobility == Mobility::Paused {
         blockers.paused.insert(topic);
-    } else if partition.replicas.len() > model.available(Availability::Down).count() {
+    } else if partition.lowered_to.unwrap_or(partition.replicas.len())
+        > model.available(Availability::Down).count()
+    {
         blockers.too_wide.insert(topic);
     } else {
+        model.drop_surplus(partition);
         model.evacuate(partition);
         blockers.missing_space.extend(model.missing_space(partition));
     }

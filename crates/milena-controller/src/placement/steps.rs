@@ -30,6 +30,16 @@ pub(super) fn median_size(partitions: &[Partition]) -> i64 {
 }
 
 impl Model {
+    /// Removes replicas on leaving brokers, down to [`Partition::lowered_to`].
+    pub(super) fn drop_surplus(&mut self, partition: &mut Partition) {
+        while partition.lowered_to.is_some_and(|wanted| partition.replicas.len() > wanted) {
+            let is_leaving =
+                |id: &i32| self.hosts.get(id).is_some_and(|host| host.availability == Availability::Leaving);
+            let Some(position) = partition.replicas.iter().rposition(is_leaving) else { return };
+            self.edit(partition, |replicas| _ = replicas.remove(position));
+        }
+    }
+
     /// Replaces the replicas on leaving brokers, each in its position.
     pub(super) fn evacuate(&mut self, partition: &mut Partition) {
         for position in 0..partition.replicas.len() {

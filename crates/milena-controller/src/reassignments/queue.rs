@@ -97,6 +97,7 @@ impl Queue {
             };
             if state.target() != partition.stored
                 || !partition.raised_to.is_none_or(may_raise)
+                || partition.lowered_to.is_some_and(|to| view.lowered_replicas(key.topic_id) != Some(to))
                 || view.mobility(key.topic_id)(key.partition) != partition.mobility
                 || !partition.receivers().all(|id| usage.fits(id, key, size))
             {

@@ -19,24 +19,24 @@ const TRANSACTIONS: &str = "__transaction_state";
 const MIN_IN_SYNC: &str = "min.insync.replicas";
 const MIB: u64 = 1 << 20;
 
-fn change(world: &mut World, change: impl FnOnce(&mut Cluster)) {
+pub(super) fn change(world: &mut World, change: impl FnOnce(&mut Cluster)) {
     let mut cluster = world.cluster.clone().unwrap();
     change(&mut cluster);
     world.set_cluster(Some(Cluster { defaults: cluster_defaults(cluster.brokers), ..cluster }));
 }
 
-fn configure(world: &mut World, key: &str, value: &str) {
+pub(super) fn configure(world: &mut World, key: &str, value: &str) {
     change(world, |cluster| drop(cluster.config.insert(key.to_owned(), value.into())));
 }
 
-fn scale(world: &mut World, brokers: i32) {
+pub(super) fn scale(world: &mut World, brokers: i32) {
     change(world, |cluster| cluster.brokers = brokers);
     for id in i32::try_from(world.brokers.len()).unwrap()..brokers {
         world.start(id, true);
     }
 }
 
-fn create(world: &mut World, name: &str, partitions: i32, replicas: Option<i32>) {
+pub(super) fn create(world: &mut World, name: &str, partitions: i32, replicas: Option<i32>) {
     let config =
         (name == TRANSACTIONS).then(|| (MIN_IN_SYNC.to_owned(), replicas.unwrap().min(2).to_string().into()));
     let spec = KafkaTopicSpec { replicas, config: config.into_iter().collect(), ..World::spec(partitions) };
@@ -62,20 +62,20 @@ fn wait(world: &mut World) {
 }
 
 /// Runs the operator and the leaders until all waits are over.
-fn finish(world: &mut World) {
+pub(super) fn finish(world: &mut World) {
     for _ in 0..3 {
         wait(world);
         settle(world);
     }
 }
 
-fn factor(world: &World, name: &str) -> usize {
+pub(super) fn factor(world: &World, name: &str) -> usize {
     let counts: BTreeSet<usize> = world.states(name).iter().map(|state| state.target().len()).collect();
     assert_eq!(counts.len(), 1, "{name}: {counts:?}");
     counts.into_iter().next().unwrap()
 }
 
-fn min_in_sync(world: &World, name: &str) -> usize {
+pub(super) fn min_in_sync(world: &World, name: &str) -> usize {
     let (key, state) =
         (PartitionKey { topic_id: world.id(name), partition: 0 }, world.states(name).remove(0));
     state.needed_in_sync(world.controller.inputs.min_in_sync(key, &state))
@@ -288,7 +288,7 @@ fn lowered_factors_allow_a_scale_down_and_internal_topics_rise_again() {
     scale(&mut world, 3);
     finish(&mut world);
     let smaller = Cluster { brokers: 1, ..world.cluster.clone().unwrap() };
-    let blockers = world.controller.scale_down_blockers(&smaller).too_wide;
+    let blockers = world.controller.scale_down_blockers(&smaller).unconfirmed;
     assert_eq!(blockers.len(), 5);
     for name in &blockers {
         world.change(name, |topic| topic.spec.replicas = Some(1));
@@ -296,7 +296,7 @@ fn lowered_factors_allow_a_scale_down_and_internal_topics_rise_again() {
     finish(&mut world);
     world.restart_controller();
     finish(&mut world);
-    assert_eq!(world.controller.scale_down_blockers(&smaller).too_wide, BTreeSet::new());
+    assert_eq!(world.controller.scale_down_blockers(&smaller).unconfirmed, BTreeSet::new());
     scale(&mut world, 1);
     finish(&mut world);
     assert_eq!(world.controller.summary().brokers_in_use, [0].into());

@@ -25,6 +25,30 @@ fn a_restarted_leader_leads_again_in_a_new_epoch() {
 }
 
 #[test]
+fn topic_on_a_lost_node_does_not_advise_starting_its_broker() {
+    let mut world = World::new(2);
+    world.create("a", 2);
+    super::moves::create(&mut world, "wide", 1, 2);
+    let message = |world: &mut World, topic: &str, lost: &[i32]| {
+        world.controller.set_lost_nodes(lost.iter().map(|id| (*id, "gone".to_owned())).collect());
+        world.settle();
+        world.condition(topic).message
+    };
+    world.kill(0);
+    assert!(message(&mut world, "a", &[]).contains("start it"));
+    let lost = message(&mut world, "a", &[0]);
+    assert!(lost.contains("broker 0 are on the lost node gone") && !lost.contains("start"), "{lost}");
+    assert!(lost.contains("milena.dev/reassign=0=1") && lost.contains("unclean:0"), "{lost}");
+    assert!(message(&mut world, "a", &[]).contains("start it"), "the node is back");
+
+    world.kill(1);
+    let partly = message(&mut world, "wide", &[0]);
+    assert!(partly.contains("broker 1 is down, so start it") && !partly.contains("unclean"), "{partly}");
+    let lost = message(&mut world, "wide", &[0, 1]);
+    assert!(lost.contains("unclean election") && !lost.contains("start"), "{lost}");
+}
+
+#[test]
 fn a_dead_broker_takes_its_partitions_offline_and_brings_them_back() {
     let mut world = World::new(2);
     world.create("a", 2);

@@ -24,8 +24,10 @@ const ANNOTATIONS: &[(&str, &[Row])] = &[
     ]),
     ("KafkaCluster", &[
         (names::EMPTY_BROKERS, "Broker IDs: `1,2`", "Moves all partitions off the brokers"),
+        (names::CONFIRM_SCALE_DOWN, "The target number of brokers", "Lets one [scale-down](../guides/scaling.md#remove-brokers) lower the topics that name no replication factor"),
         (names::REBALANCE, "`preview` or `start`", "[Spreads topics and leaders evenly](../guides/balancing.md#rebalance-on-request)"),
         (names::REPLACE_BROKERS, "Broker IDs", "Gives the brokers [empty volumes](../guides/storage.md#replace-a-volume)"),
+        (names::HIBERNATE_LOCAL_VOLUMES, "`true`", "Confirms [hibernation with local volumes](../guides/hibernation.md#local-volumes)"),
         (names::RETRY_UPGRADE, "Any new value", "Retries an [upgrade](../guides/upgrades.md) that was rolled back"),
         (names::DROP_TOPICS, "Topic IDs", "Deletes the records of soft-deleted or missing topics"),
         (names::RESTORED, "Any new value", "Declares an [etcd restore](../guides/etcd-restore.md)"),

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::{Service, ServicePort, ServiceSpec};
 use k8s_openapi::api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetSpec};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelectorRequirement;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use milena_controller::Evictable;
 use milena_crds::cluster::ZooKeeper;
@@ -89,22 +90,39 @@ pub(crate) fn zookeeper_service(cluster: &ResolvedCluster, requested: &ZooKeeper
 /// Builds the PodDisruptionBudget. It allows one eviction at a time, or none if evicting a ready broker would
 /// leave a partition with too few in-sync replicas. Unready pods are exempt from the budget only while the
 /// partitions need none of them.
+///
+/// The budget omits drained brokers. On a local volume, an evicted pod stays pending, and would use up the budget
+/// before the next drained broker on its node is evicted.
 pub(crate) fn disruption_budget(cluster: &ResolvedCluster, evictable: Evictable) -> PodDisruptionBudget {
     let (at_once, unready) = match evictable {
         Evictable::Any => (1, "IfHealthyBudget"),
         Evictable::Unready => (0, "AlwaysAllow"),
         Evictable::None => (0, "IfHealthyBudget"),
     };
-    PodDisruptionBudget {
-        metadata: metadata(cluster, cluster.name.clone()),
-        spec: Some(PodDisruptionBudgetSpec {
-            max_unavailable: Some(IntOrString::Int(at_once)),
-            selector: Some(label_selector(&cluster.name)),
-            unhealthy_pod_eviction_policy: Some(unready.to_owned()),
-            ..PodDisruptionBudgetSpec::default()
-        }),
-        status: None,
+    let mut selector = label_selector(&cluster.name);
+    let mut spec = PodDisruptionBudgetSpec {
+        unhealthy_pod_eviction_policy: Some(unready.to_owned()),
+        ..PodDisruptionBudgetSpec::default()
+    };
+    let pods = &cluster.pools.pods;
+    let protected: Vec<String> =
+        pods.iter().filter(|(id, _)| !cluster.drained.contains(id)).map(|(_, pod)| pod.clone()).collect();
+    if protected.len() == pods.len() {
+        spec.max_unavailable = Some(IntOrString::Int(at_once));
+    } else {
+        // `maxUnavailable` counts from the size of the StatefulSets, so omitted pods would count as unavailable.
+        let count = i32::try_from(protected.len()).unwrap_or(i32::MAX);
+        spec.min_available = Some(IntOrString::Int(count.saturating_sub(at_once).max(0)));
+        // `In` needs at least one value, and no pod has an empty name.
+        let values = if protected.is_empty() { vec![String::new()] } else { protected };
+        selector.match_expressions = Some(vec![LabelSelectorRequirement {
+            key: POD_NAME.to_owned(),
+            operator: "In".to_owned(),
+            values: Some(values),
+        }]);
     }
+    spec.selector = Some(selector);
+    PodDisruptionBudget { metadata: metadata(cluster, cluster.name.clone()), spec: Some(spec), status: None }
 }
 
 /// Returns a selector for pods that are neither terminating nor withdrawn, because a client that is routed to

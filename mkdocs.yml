@@ -108,6 +108,7 @@ nav:
           - Scaling: guides/scaling.md
           - Placement and balancing: guides/balancing.md
           - Maintenance: guides/maintenance.md
+          - Hibernation: guides/hibernation.md
           - Storage: guides/storage.md
           - Upgrades: guides/upgrades.md
   - Production:

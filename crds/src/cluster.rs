@@ -2,6 +2,7 @@
 // Clippy mistakes printer columns of the same type for duplicated attributes.
 #![allow(clippy::duplicated_attributes)]
 
+mod hibernation;
 mod object_storage;
 mod pod;
 mod pools;
@@ -29,6 +30,7 @@ use crate::{
     zones::Zones,
 };
 
+pub use hibernation::Hibernation;
 pub use object_storage::{ObjectStorage, Origin};
 pub use pod::{PodOptions, PodPart};
 pub use pools::Pool;
@@ -208,6 +210,10 @@ pub struct KafkaClusterSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0, max = 86400))]
     pub min_ready_seconds: Option<i32>,
+    /// Stops the brokers of all pools, and keeps their volumes and addresses. Local volumes also need the annotation
+    /// milena.dev/hibernate-local-volumes. Default: false.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub hibernate: Option<bool>,
 }
 
 impl KafkaClusterSpec {
@@ -239,6 +245,7 @@ impl KafkaClusterSpec {
             restore_from: None,
             copy_of: None,
             min_ready_seconds: None,
+            hibernate: None,
         }
     }
 }

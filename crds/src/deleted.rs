@@ -35,8 +35,11 @@ pub struct DeletedTopic {
     /// the UID tells the two deletions apart.
     #[serde(default)]
     pub uid: Uuid,
-    /// When the deletion was observed.
+    /// When the deletion was observed, plus the time for which the cluster has hibernated since.
     pub deleted: Time,
+    /// The start of a hibernation that has not been added to `deleted` yet.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub asleep_since: Option<Time>,
     /// Spec of the KafkaTopic.
     pub spec: KafkaTopicSpec,
     /// The KafkaTopic's labels and annotations, without Milena's own.
@@ -89,6 +92,7 @@ impl DeletedTopic {
             object: topic.metadata.name.clone().unwrap_or_default(),
             uid: topic.own_id().unwrap_or_default(),
             deleted: Time(now),
+            asleep_since: None,
             // Save the resolved topic name, which is the name that clients knew.
             spec: KafkaTopicSpec { topic_name: Some(topic.topic_name().to_owned()), ..topic.spec.clone() },
             metadata: UserMetadata::of(topic),
@@ -292,6 +296,7 @@ mod tests {
             object: "orders".to_owned(),
             uid: Uuid::from_u128(8),
             deleted: Time("2026-03-01T14:30:00Z".parse().unwrap()),
+            asleep_since: None,
             spec,
             metadata: UserMetadata::default(),
             own_replicas: None,

@@ -10,8 +10,8 @@ data:
     -- Reasons of Ready=False that clear without intervention, or when another resource of the sync is ready.
     local progressing = {
       AddressUnknown = true, Changing = true, ClusterNotFound = true, ConnectNotFound = true, Cutting = true,
-      DelegateNotReady = true, NoTasks = true, RecordsFound = true, Restoring = true, Returning = true,
-      RollingUpdate = true, Scaling = true, ScalingDown = true, Starting = true, UserNotReady = true,
+      DelegateNotReady = true, Hibernating = true, NoTasks = true, RecordsFound = true, Restoring = true,
+      Returning = true, RollingUpdate = true, Scaling = true, ScalingDown = true, Starting = true, UserNotReady = true,
       WaitingForBrokers = true, WaitingForRecords = true, WaitingForRegistry = true, WorkersNotReady = true,
     }
 
@@ -36,7 +36,7 @@ data:
     if ready.status == "True" then
       return result("Healthy", applied and applied.status == "False" and applied or ready)
     end
-    if ready.reason == "Paused" then
+    if ready.reason == "Paused" or ready.reason == "Hibernated" then
       return result("Suspended", ready)
     end
     return result(progressing[ready.reason] and "Progressing" or "Degraded", ready)

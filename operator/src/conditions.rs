@@ -19,6 +19,8 @@ const ROUTINE_REASONS: &[Reason] = &[
     Reason::Changing,
     Reason::Emptying,
     Reason::FirstBroker,
+    Reason::Hibernated,
+    Reason::Hibernating,
     Reason::Paused,
     Reason::PuttingBack,
     Reason::RebalancePending,
@@ -32,6 +34,7 @@ const ROUTINE_REASONS: &[Reason] = &[
     Reason::VolumesGrow,
     Reason::WaitingForOtherClusters,
     Reason::WaitingForWindow,
+    Reason::Waking,
     Reason::WorkersNotReady,
 ];
 

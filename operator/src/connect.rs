@@ -102,6 +102,16 @@ impl Shared {
         self.workers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Fails if the KafkaCluster that the workers use is hibernated.
+    fn check_cluster_is_awake(&self, connect: &KafkaConnect) -> Result<(), NotReady> {
+        match access::cluster_name(connect).filter(|cluster| self.clusters.is_hibernated(cluster)) {
+            Some((_, name)) => {
+                Err(NotReady::new(Reason::Hibernated, format!("the KafkaCluster {name} is hibernated")))
+            }
+            None => Ok(()),
+        }
+    }
+
     fn connectors_of(&self, connect: &ObjectName) -> Vec<Arc<KafkaConnector>> {
         self.connectors.store().state_filter(|connector| connect_of(connector) == *connect)
     }

@@ -13,7 +13,7 @@ use k8s_openapi::jiff::Timestamp;
 use kube::api::ListParams;
 use kube::{Api, ResourceExt as _};
 use milena_controller::Liveness;
-use milena_controller::mirrors::{MirrorStep, Mirrors, Now, Reports, WantedMirror};
+use milena_controller::mirrors::{MirrorStep, Mirrors, Now, Reports, WantedMirror, hibernated_status};
 use milena_crds::KafkaMirror;
 use milena_crds::mirror::{MirrorRecords, Phase};
 use milena_crds::v1alpha1::KafkaCluster;
@@ -140,6 +140,15 @@ impl Task<'_> {
         let records = self.records.current().clone();
         self.apply_records(&records);
         if objects.is_empty() && records.is_empty() {
+            return Ok(Duration::MAX);
+        }
+        if self.handle.state().is_hibernated() {
+            // No step is taken, because a forced cutover would give up everything that the source got meanwhile.
+            let status =
+                |object: &Arc<KafkaMirror>| (object.name_any(), hibernated_status(object, Timestamp::now()));
+            self.statuses
+                .write(self.context, self.handle, objects, objects.iter().map(status).collect())
+                .await?;
             return Ok(Duration::MAX);
         }
         let is_calm =

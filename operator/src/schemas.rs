@@ -334,7 +334,16 @@ impl SchemasReconciler {
         let now = Timestamp::now();
         // Use whole seconds, as the API server does.
         let now = Time(Timestamp::from_second(now.as_second()).unwrap_or(now));
-        let wanted = status(object, outcome, compatibility, now);
+        let mut wanted = status(object, outcome, compatibility, now);
+        for condition in &mut wanted.conditions {
+            if condition.reason == Reason::WaitingForRegistry.as_str()
+                && self.clusters.is_hibernated(&self.cluster)
+            {
+                condition.reason = Reason::Hibernated.to_string();
+                condition.message =
+                    "the KafkaCluster is hibernated; the schema is registered when it wakes".to_owned();
+            }
+        }
         let Some(updated) = self.context.update_status(object, &wanted).await? else { return Ok(()) };
         self.schemas.record_write(updated);
         let (type_, reason) = match outcome {

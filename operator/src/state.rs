@@ -107,6 +107,11 @@ impl State {
         self.cluster.is_none() && known == 0 && self.users.is_empty() && self.mirrors.is_empty()
     }
 
+    /// Returns whether the spec in effect stops all brokers.
+    pub(crate) fn is_hibernated(&self) -> bool {
+        self.cluster.as_ref().is_some_and(|cluster| cluster.spec.hibernates())
+    }
+
     /// Stores a KafkaMirror from a watch or a write response, unless a newer version is cached.
     pub(crate) fn apply_mirror(&mut self, mirror: KafkaMirror) {
         if self
@@ -259,6 +264,11 @@ impl Clusters {
     /// Returns a cluster's handle, if it has any cached state.
     pub(crate) fn find(&self, name: &ObjectName) -> Option<Arc<Handle>> {
         self.handles.lock().unwrap_or_else(PoisonError::into_inner).get(name).cloned()
+    }
+
+    /// Returns whether a cluster exists and is hibernated.
+    pub(crate) fn is_hibernated(&self, name: &ObjectName) -> bool {
+        self.find(name).is_some_and(|handle| handle.state().is_hibernated())
     }
 
     /// Returns the handles of all clusters that have any cached state.

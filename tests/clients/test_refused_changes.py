@@ -54,6 +54,7 @@ INVALID = {
         "configByBroker": {"0": {"log.segment.bytes": "1"}},
         "configByGroup": {"a": {"consumer.session.timeout.ms": 1}},
         "copyOf": {"url": "file:///missing"},
+        "hibernate": BAD,
         "listeners": [
             {"name": "other", "port": 9094, "type": "nodeport", "configuration": {"bootstrap": {"nodePort": 9094}}}
         ],

@@ -45,6 +45,27 @@ def test_partitions_move_into_a_pool(pooled):
 
 
 @pytest.mark.long
+def test_all_pools_hibernate_and_wake_under_load(pooled):
+    def reason():
+        return pooled.get("kafkacluster", "pooled")["status"]["conditions"][0]["reason"]
+
+    change(pooled, "pooled", pools=[LARGE])
+    until("the pool has its share", lambda: hosts(pooled) == {0, 1, 100, 101})
+    # The test cluster's volumes are local.
+    confirmation = {"milena.dev/hibernate-local-volumes": "true"}
+    pooled.patch("kafkacluster", "pooled", {"metadata": {"annotations": confirmation}})
+    with Checker("kept", f"pooled-bootstrap.{pooled.name}:9092") as writes:
+        writes.more()
+        change(pooled, "pooled", hibernate=True)
+        until("the cluster is hibernated", lambda: reason() == "Hibernated")
+        assert not pods(pooled, "pooled")
+        change(pooled, "pooled", hibernate=False)
+        pooled.wait_ready("kafkacluster", "pooled")
+        writes.more()
+    assert hosts(pooled) == {0, 1, 100, 101}
+
+
+@pytest.mark.long
 def test_pools_are_added_restarted_and_removed(pooled):
     before = uids(pooled, "pooled")
     change(pooled, "pooled", pools=[LARGE])

@@ -71,6 +71,7 @@ impl Partitions<'_> {
         let (_, state) = self.led(id, 1);
         let record = DeletedTopic {
             copied: false,
+            asleep_since: None,
             owner_namespace: None,
             by_client_ms: None,
             object: topic.metadata.name.clone().unwrap(),

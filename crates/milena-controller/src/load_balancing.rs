@@ -375,7 +375,7 @@ impl ClusterView<'_> {
         };
         (!self.cluster.balance.enabled && !self.cluster.leads_near_producers)
             .then_some(Blocker::Off)
-            .or_else(|| self.cluster.paused.then_some(Blocker::Paused))
+            .or_else(|| self.cluster.are_all_moves_paused().then_some(Blocker::Paused))
             .or_else(|| those(&|id| liveness(id) == Liveness::Dead).map(Blocker::Down))
             .or_else(|| those(&|id| liveness(id) == Liveness::Unknown).map(|_| Blocker::Measuring))
             .or_else(|| self.is_being_restored().then_some(Blocker::Restored))

@@ -33,7 +33,7 @@ use snapshot::MirrorSnapshot;
 pub(crate) use partitions::Mirrored;
 pub use partitions::Switch;
 pub use source::{SecretData, client_properties, refuse_files};
-pub use status::{is_status_due, new_troubles};
+pub use status::{hibernated_status, is_status_due, new_troubles};
 
 /// Interval between requests for the brokers' mirror reports while no cutover or failback is in progress.
 const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(2);

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use milena_crds::cluster::Hibernation;
 use milena_crds::own_replicas::OwnReplicas;
 use milena_crds::{KafkaTopic, names};
 
@@ -20,15 +21,20 @@ pub(crate) fn is_set(annotations: Option<&BTreeMap<String, String>>) -> bool {
 }
 
 impl Cluster {
-    /// Returns whether the topic's reassignments are paused, because the topic or its cluster is paused.
+    /// Returns whether no reassignment may start, because the cluster is paused or hibernated.
+    pub(crate) fn are_all_moves_paused(&self) -> bool {
+        self.paused || self.hibernation == Hibernation::Asleep
+    }
+
+    /// Returns whether the topic's reassignments are paused.
     pub(crate) fn are_moves_paused(&self, object: &KafkaTopic) -> bool {
-        is_paused(object) || self.paused
+        is_paused(object) || self.are_all_moves_paused()
     }
 
     /// Returns a message that lists the topic's requested changes that must wait because the topic or its
     /// cluster is paused. Returns `None` if there are no such changes.
     pub(crate) fn deferred_by_pause(&self, object: &KafkaTopic, found: &[StoredPartition]) -> Option<String> {
-        if !self.are_moves_paused(object) {
+        if !is_paused(object) && !self.paused {
             return None;
         }
         let (annotations, spec) = (object.metadata.annotations.as_ref(), &object.spec);

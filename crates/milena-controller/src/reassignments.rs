@@ -265,7 +265,7 @@ impl Reassignments {
         if scope == Scope::default() && view.are_all_brokers_up() {
             scope.repair.clone_from(&self.to_repair);
         }
-        if scope == Scope::default() || cluster.paused || view.is_being_restored() {
+        if scope == Scope::default() || cluster.are_all_moves_paused() || view.is_being_restored() {
             return None;
         }
         let brokers = cluster.eligible_brokers().map(|id| {

@@ -1,6 +1,7 @@
 //! Applies the brokers' reports about restored resources (safety rule 25).
 
 use k8s_openapi::jiff::SignedDuration;
+use milena_crds::cluster::Hibernation;
 use milena_crds::configs::{Config, retention::UNCLEAN_ELECTION};
 use milena_crds::partition::PartitionState;
 use milena_crds::rollback::{CLUSTER, RollbackReport};
@@ -41,6 +42,8 @@ impl Planner {
     /// which a user restored that topic.
     pub(crate) fn is_expiry_suspended(&self, inputs: &Inputs, topic: Uuid) -> bool {
         inputs.cluster.as_ref().is_none_or(|cluster| cluster.paused || cluster.restored.is_some())
+            || inputs.hibernation() != Hibernation::Awake
+            || inputs.chunks.deleted().get(topic).is_some_and(|deleted| deleted.topic.asleep_since.is_some())
             || inputs.awaits_rollback_reports
             || inputs.rollback.may_be_missing(topic)
             || (inputs.rollback.rolled_back && self.orphans.contains_key(&topic))

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use k8s_openapi::{apimachinery::pkg::apis::meta::v1::Time, jiff::Timestamp};
 use milena_crds::{
     KafkaTopic,
+    cluster::Hibernation,
     configs::check_topic_config,
     names::{self, check_topic_name},
     partition::{MAX_REPLICAS, Member, PartitionKey, PartitionState},
@@ -19,6 +20,7 @@ use crate::{
     chunks::StoredPartition,
     controller::{Inputs, Planner},
     deleted::Undelete,
+    hibernation,
     paused::is_paused,
     placer::Unplaced,
     plan::{Event, PartitionRun, Plan, StatusWrite},
@@ -104,6 +106,12 @@ impl Planner {
                 }
             },
         };
+        let lacks_brokers = matches!(
+            readiness.reason,
+            Reason::PartitionsOffline | Reason::WaitingForBrokers | Reason::Restoring
+        );
+        let is_asleep = inputs.hibernation() == Hibernation::Asleep;
+        let readiness = if lacks_brokers && is_asleep { hibernation::topic_readiness() } else { readiness };
         let deferred = inputs.cluster.as_ref().and_then(|cluster| cluster.deferred_by_pause(object, &found));
         let mut readiness = readiness.with_held_back(deferred);
         readiness.held_with_leader = live_id.map_or(0, |id| inputs.chunks.held_with_leader(Some(id)));
@@ -233,6 +241,9 @@ impl Planner {
                  add brokers"
             );
             return Created::Wait(TopicReadiness::not_ready(Reason::TooFewBrokers, message));
+        }
+        if cluster.hibernation == Hibernation::Asleep {
+            return Created::Wait(hibernation::topic_readiness());
         }
         if self.placer.startup_wait.deadline().is_some() {
             let (alive, wanted) = (alive(&inputs.brokers, cluster.ids()), cluster.size());

@@ -8,6 +8,7 @@ condition_types! {
     RECORDED = "Recorded" => "Which [record of the accepted spec](../guides/refused-changes.md#the-record-of-the-accepted-spec) the operator wrote.",
     SPEC_APPLIED = "SpecApplied" => "Parts of the spec that are not applied.",
     PAUSED = "Paused" => "That the annotation `milena.dev/paused` is set.",
+    HIBERNATED = "Hibernated" => "Whether all brokers have stopped for [hibernation](../guides/hibernation.md). Absent once the cluster is awake.",
     AWAITED_TOPIC_ID = "AwaitedTopicId" => "That a KafkaTopic takes over a topic if the KafkaTopic that has it is deleted. The message is the topic ID.",
     LISTENERS = "Listeners" => "Problems with listeners and certificates.",
     LOG_DIRECTORIES = "LogDirectories", VOLUMES_RESIZED = "VolumesResized" => "Failed disks and volume expansion.",

@@ -9,9 +9,11 @@ pub(crate) mod support;
 
 use std::{env, io, sync::Arc, time::Duration};
 
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::{Client, api::ListParams, core::Request};
 use milena_admin::{Config, Endpoint, Properties};
 use milena_kubeclient::Access;
+use milena_reasons::{Reason, condition_type::HIBERNATED};
 use serde::Deserialize;
 
 use crate::{CommandError, args::Connect, connect::NO_BROKER_ADVICE};
@@ -64,6 +66,15 @@ struct Spec {
 struct Status {
     #[serde(default)]
     listeners: Vec<ListenerStatus>,
+    #[serde(default)]
+    conditions: Vec<Condition>,
+}
+
+impl Status {
+    /// Returns whether the brokers have stopped or are stopping. The spec does not tell, because it may be refused.
+    fn is_hibernated(&self) -> bool {
+        self.conditions.iter().any(|it| it.type_ == HIBERNATED && it.reason != Reason::Waking.as_str())
+    }
 }
 
 /// An entry of `status.listeners`.
@@ -106,6 +117,13 @@ pub(crate) async fn find(
     let (client, cluster) = select(&access, args).await?;
     let Metadata { name, namespace } = &cluster.metadata;
     let found = format!("{name} in namespace {namespace}");
+    if cluster.status.is_hibernated() {
+        let advice = format!(
+            "Wake it with `kubectl -n {namespace} patch kafkacluster {name} --type=merge \
+             --patch='{{\"spec\": {{\"hibernate\": false}}}}'`."
+        );
+        return Err(CommandError::new_with_advice(format!("the KafkaCluster {found} is hibernated"), advice));
+    }
     let plain = vec![Listener::plain(POD_CLIENT_PORT)];
     let listeners = cluster.spec.listeners.as_ref().unwrap_or(&plain);
     let listener = listener::choose(listeners, &mut properties, namespace)

@@ -31,6 +31,9 @@ fn health_checks_follow_the_ready_condition() {
         (at(2, &[ready("False", "InvalidConfig")]), "Degraded InvalidConfig: why"),
         (at(1, &[ready("True", "Ready"), condition("Paused", "True", "Paused")]), "Suspended Paused: why"),
         (at(2, &[ready("False", "Paused")]), "Suspended Paused: why"),
+        (at(2, &[ready("False", "Hibernating")]), "Progressing Hibernating: why"),
+        (at(2, &[ready("False", "Hibernated")]), "Suspended Hibernated: why"),
+        (at(1, &[ready("False", "Hibernated")]), "Progressing Waiting for the operator"),
         // A connector whose spec asks for the state `paused`.
         (at(2, &[ready("True", "Paused")]), "Healthy Paused: why"),
     ];

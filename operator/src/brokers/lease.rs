@@ -7,7 +7,7 @@ use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
 use milena_cluster_protocol::disk_health::{DiskReport, SickMark};
 use milena_cluster_protocol::features::{DISK_FAILOVER, HANDOVER};
-use milena_cluster_protocol::lease::{LeaseReport, OperatorAnnotations};
+use milena_cluster_protocol::lease::{ClusterStop, LeaseReport, OperatorAnnotations};
 use milena_cluster_protocol::{Endpoint, PublicKey};
 use milena_controller::broker::{Broker, Liveness};
 use milena_crds::{names, rollback::RollbackReport};
@@ -75,6 +75,8 @@ pub(crate) struct PublishedState {
     pub supports_disk_failover: bool,
     /// The verdict that the Lease has on this broker process's volumes.
     pub sick_mark: Option<SickMark>,
+    /// The broker's part in a stop of the whole cluster.
+    pub cluster_stop: Option<ClusterStop>,
 }
 
 /// Parses a broker's Lease. Returns None if it is not a broker's Lease or is not filled in yet.
@@ -123,6 +125,7 @@ pub(crate) fn read(cluster: &str, lease: &Lease) -> Option<(i32, ParsedLease)> {
         withdrawn_by: annotations.withdrawn_by,
         supports_disk_failover: report.features.level(DISK_FAILOVER) > 0,
         sick_mark: annotations.sick_mark,
+        cluster_stop: report.cluster_stop,
     };
     let seconds = spec.lease_duration_seconds.and_then(|seconds| u64::try_from(seconds).ok());
     let parsed = ParsedLease {

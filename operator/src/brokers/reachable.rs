@@ -197,6 +197,14 @@ impl Brokers {
         self.records.iter().filter(|(_, record)| record.withdrawn_by().is_some()).map(|(id, _)| *id)
     }
 
+    /// Returns whether the pod of any broker is terminating.
+    pub(crate) fn has_terminating_pods(&self) -> bool {
+        self.records
+            .values()
+            .filter_map(|record| record.reachability.pod.as_ref())
+            .any(|pod| pod.is_terminating)
+    }
+
     /// Returns whether brokers are ready but none of their pods is, for example because of a sidecar.
     pub(crate) fn serve_only_in_unready_pods(&self) -> bool {
         let serves = |record: &&BrokerState| {

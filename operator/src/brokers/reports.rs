@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use k8s_openapi::jiff::Timestamp;
+use milena_cluster_protocol::lease::ClusterStop;
 use milena_crds::partition::Offline;
 use milena_crds::rollback::RollbackReport;
 
@@ -42,6 +44,17 @@ impl Brokers {
         self.parsed_leases()
             .filter_map(|(id, parsed)| Some((id, parsed.published.object_storage.clone()?)))
             .collect()
+    }
+
+    /// Returns the latest result of a final restore point, unless a broker has started since.
+    pub(crate) fn cluster_stop(&self) -> Option<ClusterStop> {
+        let last_start = self.parsed_leases().filter_map(|(_, parsed)| parsed.published.acquired).max();
+        let reports = self.parsed_leases().filter_map(|(_, parsed)| {
+            Some((parsed.renew_time.parse::<Timestamp>().ok(), parsed.published.cluster_stop.as_ref()?))
+        });
+        let results = reports.filter(|(_, report)| **report != ClusterStop::ClientsClosed);
+        let (renewed, report) = results.max_by_key(|(renewed, _)| *renewed)?;
+        (renewed >= last_start).then(|| report.clone())
     }
 
     /// Returns the brokers that wait for a decision about their bucket. They hold their Leases but have not

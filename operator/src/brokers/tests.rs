@@ -64,6 +64,22 @@ fn running() -> Brokers {
 }
 
 #[test]
+fn final_restore_point_is_outdated_once_another_broker_starts() {
+    let mut brokers = Brokers::default();
+    let mut saved = lease(0, 1, 0);
+    saved.annotations_mut().insert("milena.dev/cluster-stop".to_owned(), "1 Saved".to_owned());
+    let mut other = lease(1, 1, 30);
+    for lease in [&saved, &other] {
+        brokers.apply_lease("demo", lease, true, SECOND);
+    }
+    assert!(brokers.cluster_stop().is_some());
+    let spec = other.spec.as_mut().unwrap();
+    spec.acquire_time = spec.renew_time.clone();
+    brokers.apply_lease("demo", &other, true, SECOND);
+    assert_eq!(brokers.cluster_stop(), None);
+}
+
+#[test]
 fn restored_lease_is_no_renewal() {
     let mut brokers = running();
     for _ in 0..2 {

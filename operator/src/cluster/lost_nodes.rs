@@ -77,7 +77,7 @@ fn is_out_of_service(node: &Node) -> bool {
 
 /// If a volume is tied to a single Kubernetes node, returns the node's name and a selector for listing that
 /// node. Returns None if several nodes can use the volume.
-fn only_node(volume: &PersistentVolume) -> Option<(String, ListParams)> {
+pub(super) fn only_node(volume: &PersistentVolume) -> Option<(String, ListParams)> {
     let required = volume.spec.as_ref()?.node_affinity.as_ref()?.required.as_ref()?;
     let [term] = required.node_selector_terms.as_slice() else { return None };
     let only_value = |one: &NodeSelectorRequirement| match (one.operator.as_str(), one.values.as_deref()) {

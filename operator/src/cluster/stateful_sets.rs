@@ -10,6 +10,7 @@ use kube::ResourceExt as _;
 use kube::api::Api;
 use kube::core::DynamicObject;
 use milena_controller::roll::{self, Pods, Stage};
+use milena_crds::cluster::MAX_BROKERS;
 use milena_crds::names;
 use serde_json::Value;
 
@@ -21,6 +22,8 @@ use crate::state::OwnedName;
 
 /// The plural resource name of StatefulSets, which identifies them in the cache of a cluster's objects.
 pub(crate) const STATEFUL_SETS: &str = "statefulsets";
+/// Annotation of a StatefulSet that hibernation has scaled to 0: the number of its brokers.
+pub(crate) const HIBERNATED_REPLICAS: &str = "milena.dev/hibernated-replicas";
 /// Pod label with the StatefulSet revision that created the pod.
 const REVISION: &str = "controller-revision-hash";
 /// Time by which a pod may overrun its deletion deadline before its Kubernetes node counts as lost. Clock
@@ -64,6 +67,11 @@ impl StatefulSets {
         self.total("updatedReplicas") < self.total("replicas")
     }
 
+    /// Returns whether no StatefulSet asks for a pod.
+    pub(crate) fn are_scaled_to_zero(&self) -> bool {
+        self.iter().all(|(_, set)| number(set, "/spec/replicas") == 0)
+    }
+
     /// Returns whether all desired pods are ready.
     pub(crate) fn are_ready(&self) -> bool {
         let is_ready = |set| number(set, "/status/readyReplicas") >= number(set, "/spec/replicas");
@@ -95,10 +103,14 @@ impl StatefulSets {
     }
 }
 
-/// Returns the ids of a StatefulSet's brokers.
+/// Returns the ids of a StatefulSet's brokers, also while they are hibernated.
 pub(crate) fn ids(set: &DynamicObject) -> Range<i32> {
     let first = number(set, "/spec/ordinals/start");
-    first..first.saturating_add(number(set, "/spec/replicas"))
+    let count = match number(set, "/spec/replicas") {
+        0 => set.annotations().get(HIBERNATED_REPLICAS).and_then(|text| text.parse().ok()).unwrap_or(0),
+        replicas => replicas,
+    };
+    first..first.saturating_add(count.clamp(0, MAX_BROKERS))
 }
 
 /// Returns whether the StatefulSet controller has observed the current generation.

@@ -1,6 +1,6 @@
 //! Upgrades the broker image. An upgrade waits for a maintenance window and until few enough other clusters
 //! are upgrading. It starts with one broker, and rolls back if that broker does not get in sync. A return to an
-//! earlier image waits for no window.
+//! earlier image waits for no window. A hibernated cluster wakes on its last good image, and upgrades afterward.
 
 mod decide;
 mod windows;
@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
+use milena_crds::cluster::Hibernation;
 use milena_crds::names;
 use milena_reasons::Reason;
 use milena_reasons::condition_type::UPGRADED;
@@ -60,6 +61,21 @@ pub(crate) async fn step(
     before: &Images,
     saved: &mut UpgradeState,
 ) -> Result<Outcome, Error> {
+    if observed.cluster.hibernation() != Hibernation::Awake
+        && let Some(images) = before.reverted()
+    {
+        *saved = UpgradeState::default();
+        let note = (images.current != cluster.wanted_image).then(|| FalseCondition {
+            type_: UPGRADED,
+            reason: Reason::Hibernated,
+            message: format!(
+                "the cluster wakes on {}; the upgrade to {} waits until then",
+                images.current, cluster.wanted_image
+            ),
+        });
+        cluster.record.images = images;
+        return Ok(Outcome { note, ..Outcome::default() });
+    }
     let brokers = match before.is_upgrading() {
         true => {
             let pods = stateful_sets::list_pods(context, &cluster.namespace, &cluster.name).await?;

@@ -367,11 +367,13 @@ fn find_worker(
 ) -> Result<(Arc<Workers>, SocketAddr), NotReady> {
     let connect = connect_of(connector);
     let name = &connect.1;
-    if shared.connects.get(&connect).is_none() {
+    let Some(object) = shared.connects.get(&connect) else {
         let message =
             format!("there is no KafkaConnect {name} in this namespace: create it, or change spec.connect");
         return Err(NotReady::new(Reason::ConnectNotFound, message));
-    }
+    };
+    // Tasks fail without brokers, and must not use up their automatic restarts.
+    shared.check_cluster_is_awake(&object)?;
     let found = shared.workers().get(&connect).and_then(|workers| {
         let address = workers.ready.values().nth(turn.checked_rem(workers.ready.len())?)?;
         Some((Arc::clone(workers), *address))

@@ -163,7 +163,10 @@ impl ConnectReconciler {
         let verdict = match (self.failures.summary(), self.failures.error.take(), set) {
             (Some(problem), ..) => Err(NotReady::new(problem.reason, problem.message)),
             (None, Some(error), _) => return Err(error),
-            (None, None, Some(set)) => readiness(&connect, &set, &pods, listing.is_some()),
+            (None, None, Some(set)) => self
+                .shared
+                .check_cluster_is_awake(&connect)
+                .and_then(|()| readiness(&connect, &set, &pods, listing.is_some())),
             (None, None, None) => Err(NotReady::new(
                 Reason::Paused,
                 "reconciliation is paused: remove the annotation milena.dev/paused to resume",

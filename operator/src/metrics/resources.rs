@@ -46,8 +46,10 @@ impl Resources {
         conditions: Option<&[Condition]>,
     ) {
         let find = |type_: &str| conditions?.iter().find(|condition| condition.type_ == type_);
-        let is_ready = find(READY)
-            .is_some_and(|ready| ready.status == "True" || ready.reason == Reason::Paused.as_str());
+        let is_suspended = |ready: &Condition| {
+            matches!(Reason::parse(&ready.reason), Some(Reason::Paused | Reason::Hibernated))
+        };
+        let is_ready = find(READY).is_some_and(|ready| ready.status == "True" || is_suspended(ready));
         let (key, mut entries) = ((kind.to_owned(), namespace, name), self.entries());
         if conditions.is_none() || is_ready && kind != CLUSTER {
             entries.remove(&key);

@@ -65,6 +65,9 @@ pub(crate) async fn find(
     if let Some(refusal) = refusal.map_err(ErrorResponse::unavailable)? {
         return Err(ErrorResponse::new(StatusCode::FORBIDDEN, refusal.message));
     }
+    if cluster.spec.hibernates() {
+        return Err(ErrorResponse::unavailable(format!("the KafkaCluster {} is hibernated", name.1)));
+    }
     let only_of = (home != namespace && isolates_namespaces(&cluster.spec)).then_some(namespace);
     let brokers = Brokers { identity: &context.identity, processes };
     let mut positions = brokers.positions(query, only_of).await?;

@@ -2740,6 +2740,11 @@ spec:
                 required:
                 - url
                 type: object
+              hibernate:
+                description: |-
+                  Stops the brokers of all pools, and keeps their volumes and addresses. Local volumes also need the annotation
+                  milena.dev/hibernate-local-volumes. Default: false.
+                type: boolean
               image:
                 description: 'Broker image. Default: the image that the operator was installed with.'
                 maxLength: 1024

@@ -59,7 +59,7 @@ impl SoftDeletedTopics {
             // A topic can span several KafkaPartitions objects, and each of them stores the deletion time.
             // The times can differ, because after an etcd restore they are reset one object at a time. Use
             // the latest time. They are also marked as deleted by a client one object at a time.
-            if deletion_order(&topic) > deletion_order(&deleted.topic) {
+            if deletion_order(&topic) >= deletion_order(&deleted.topic) {
                 deleted.topic = topic;
             }
             deleted.chunks.insert(chunk, count);

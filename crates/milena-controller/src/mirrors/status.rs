@@ -124,6 +124,17 @@ pub(super) fn of_mirror(
     }
 }
 
+/// Returns the status of a mirror whose cluster is hibernated. Only its readiness and its lag are outdated.
+#[must_use]
+pub fn hibernated_status(object: &KafkaMirror, now: Timestamp) -> KafkaMirrorStatus {
+    let message = "the KafkaCluster is hibernated; mirroring continues when it wakes";
+    let mut status = object.status.clone().unwrap_or_default();
+    status.observed_generation = object.metadata.generation;
+    status.conditions.retain(|one| one.type_ != READY && one.type_ != CAUGHT_UP);
+    status.conditions.insert(0, condition(object, READY, false, Reason::Hibernated.as_str(), message, now));
+    status
+}
+
 /// Returns up to [`MAX_TOPICS`] topics, sorted by descending lag and then by name.
 pub(super) fn furthest_behind<'a>(snapshot: &MirrorSnapshot<'a>) -> Vec<(&'a str, Option<Lag>)> {
     let mut topics: Vec<_> = snapshot.lag_by_topic().into_iter().collect();
@@ -164,7 +175,8 @@ pub fn new_troubles(
     old: Option<&KafkaMirrorStatus>,
     new: &KafkaMirrorStatus,
 ) -> Vec<MirrorEvent> {
-    const REASONS_WITHOUT_EVENT: [Reason; 11] = [
+    const REASONS_WITHOUT_EVENT: [Reason; 12] = [
+        Reason::Hibernated,
         Reason::Following,
         Reason::Here,
         Reason::CaughtUp,

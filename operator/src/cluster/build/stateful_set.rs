@@ -14,6 +14,7 @@ use milena_crds::names;
 
 use super::{metadata, pod, pool_label, selector};
 use crate::cluster::pools::Pool;
+use crate::cluster::stateful_sets::HIBERNATED_REPLICAS;
 use crate::cluster::validate::ResolvedCluster;
 
 /// The StatefulSet's `minReadySeconds`, and so the lower bound of the KafkaCluster's. By then every node knows
@@ -28,10 +29,18 @@ const MIN_READY_SECONDS: i32 = 3;
 pub(crate) fn stateful_set(cluster: &ResolvedCluster, pool: &Pool) -> StatefulSet {
     let mut metadata = metadata(cluster, pool.set.clone());
     metadata.labels.get_or_insert_default().extend(pool_label(pool));
+    let mut replicas = pool.ids.end.saturating_sub(pool.ids.start);
+    if cluster.spec.hibernates() {
+        metadata
+            .annotations
+            .get_or_insert_default()
+            .insert(HIBERNATED_REPLICAS.to_owned(), replicas.to_string());
+        replicas = 0;
+    }
     StatefulSet {
         metadata,
         spec: Some(StatefulSetSpec {
-            replicas: Some(pool.ids.end.saturating_sub(pool.ids.start)),
+            replicas: Some(replicas),
             ordinals: pool.name.as_ref().map(|_| StatefulSetOrdinals { start: Some(pool.ids.start) }),
             service_name: Some(names::headless_service(&cluster.name)),
             // The default broker pool's selector also matches the pods of other pools, and cannot be narrowed

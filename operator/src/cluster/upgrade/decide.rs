@@ -55,6 +55,11 @@ impl Images {
         Self { earlier, ..self }
     }
 
+    /// Returns the state with the last working image in the pod templates, or None if no image has worked yet.
+    pub(crate) fn reverted(&self) -> Option<Self> {
+        Some(Self { current: self.good.clone()?, ..self.clone() })
+    }
+
     /// Returns whether an upgrade has started and not finished.
     pub(crate) fn is_upgrading(&self) -> bool {
         self.good.as_ref().is_some_and(|good| *good != self.current)

@@ -45,6 +45,7 @@ fn more_replicas_are_never_a_request() {
     assert_eq!(causes(&world), [MoveCause::ReplicationFactor]);
     settle(&mut world);
     request_moves(&mut world, "a", &[(0, &[0, 1, 2])]);
+    world.change("a", |topic| topic.spec.replicas = Some(3));
     world.settle();
     assert_eq!(causes(&world), [MoveCause::ReplicationFactor]);
 }

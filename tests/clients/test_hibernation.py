@@ -213,7 +213,7 @@ def sleep_briefly(cluster):
 @pytest.mark.long
 @pytest.mark.upgrade
 def test_twenty_cycles_under_load(cluster):
-    special = {5: sleep_for_a_month, 10: upgrade_the_operator_during_the_sleep, 18: roll_back_during_the_sleep}
+    special = {5: sleep_for_a_month, 10: upgrade_the_operator_during_the_sleep, 19: roll_back_during_the_sleep}
     cluster.milena("topics", "create", "load")
     cluster.milena("produce", "orders", stdin="first\n")
     committed, objects = commit_offsets(cluster, "billing"), identities(cluster)

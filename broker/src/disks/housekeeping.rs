@@ -8,10 +8,10 @@ use milena_node::node::Node;
 use milena_node::retention::{expire_producers, is_short_of_producer_memory, retain};
 use milena_replicas::{Partition, clock};
 use milena_storage::{Log, LogDir, LogDirs, StorageError, TopicPartition, clock as doubts};
-use tokio::sync::{Mutex, OwnedMutexGuard};
+use tokio::sync::Mutex;
 use tracing::{error, info};
 
-use super::{cleaner::Cleaner, closing::partition_of, purge, soft_deleted::Reopening};
+use super::{cleaner::Cleaner, closing::partition_of, purge};
 
 /// Interval for persisting the current time, which the next start uses to detect clock jumps.
 const PERSIST_TIME_INTERVAL: Duration = Duration::from_secs(300);
@@ -41,7 +41,6 @@ pub(crate) struct Housekeeping {
     checkpoint: Job,
     checkpoint_lock: Arc<Mutex<()>>,
     purge: Job,
-    reopening: Job,
     noting_time: Job,
     marking: Job,
 }
@@ -132,16 +131,6 @@ impl Housekeeping {
         self.checkpoint_lock.clone()
     }
 
-    /// Starts to prepare a large restore. `guard` holds the checkpoint lock, so no batch runs until that is done.
-    pub(super) fn prepare_reopening(&mut self, reopening: Reopening, guard: OwnedMutexGuard<()>) {
-        // The previous run has released the lock, so it is about to end.
-        self.reopening.wait();
-        self.reopening.start(move || {
-            reopening.prepare();
-            drop(guard);
-        });
-    }
-
     /// Starts to check whether soft-deleted topics must be purged.
     pub(crate) fn check_deleted_topics(&mut self, node: &Arc<Node>) {
         self.purge.start(with_node(node, purge::check));
@@ -150,17 +139,9 @@ impl Housekeeping {
     /// Waits for all tasks in progress, at shutdown.
     pub(crate) fn wait_for_all(&mut self) {
         let Housekeeping {
-            free_space,
-            retention,
-            expiration,
-            checkpoint,
-            purge,
-            reopening,
-            noting_time,
-            marking,
-            ..
+            free_space, retention, expiration, checkpoint, purge, noting_time, marking, ..
         } = self;
-        [free_space, retention, expiration, checkpoint, purge, reopening, noting_time, marking]
+        [free_space, retention, expiration, checkpoint, purge, noting_time, marking]
             .into_iter()
             .for_each(Job::wait);
     }

@@ -34,7 +34,7 @@ use milena_replicas::{Hosted, Partition, View};
 use milena_replication::BrokerZones;
 use milena_storage::{LogDir, TopicPartition};
 use tokio::{
-    sync::{Notify, OwnedMutexGuard, watch},
+    sync::{Notify, watch},
     task::block_in_place,
     time::{Instant, sleep_until},
 };
@@ -53,7 +53,7 @@ use super::{
     orphans::{self, Orphan},
     placement::{Placement, is_expected_to_have_log},
     removals,
-    soft_deleted::{Reopened, Reopening},
+    soft_deleted::Reopened,
     timestamps::HeaderTrust,
 };
 
@@ -190,9 +190,7 @@ impl Manager {
                     block_in_place(|| self.find_orphans());
                     self.housekeeping.check_deleted_topics(&self.node);
                 }
-                guard = checkpoint_lock.clone().lock_owned(), if self.has_disk_work() => {
-                    block_in_place(|| self.prepare_or_step(guard));
-                }
+                _no_checkpoint = checkpoint_lock.lock(), if self.has_disk_work() => block_in_place(|| self.step()),
                 changed = self.images.changed() => match changed {
                     Ok(()) => block_in_place(|| self.apply_newest_image(false)),
                     Err(_) => break,
@@ -218,17 +216,6 @@ impl Manager {
         self.node.set_replica_config(config);
         self.resume_moves();
         self.mark_recovered();
-    }
-
-    /// Runs one batch, unless it would begin a large restore. The syncs of that restore then run in the background
-    /// first, and keep the checkpoint lock.
-    fn prepare_or_step(&mut self, guard: OwnedMutexGuard<()>) {
-        let opens_next = self.closes.is_empty() && self.orphans.is_empty();
-        if opens_next && let Some(reopening) = Reopening::find(&self.node.dirs, &self.opens.take_added()) {
-            self.housekeeping.prepare_reopening(reopening, guard);
-        } else {
-            self.step();
-        }
     }
 
     /// Runs one batch. Then applies the image that has arrived meanwhile, so that no new log is served in an old role.

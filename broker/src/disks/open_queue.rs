@@ -17,8 +17,6 @@ pub(super) struct OpenQueue {
     topics: HashMap<Uuid, QueuedTopic>,
     order: BTreeMap<u64, Uuid>,
     next_position: u64,
-    /// The position of the first topic that [`OpenQueue::take_added`] has not returned.
-    first_added: u64,
 }
 
 struct QueuedTopic {
@@ -73,12 +71,6 @@ impl OpenQueue {
     /// Returns the topics in order, with their partitions.
     pub(super) fn iter(&self) -> impl Iterator<Item = (Uuid, &Partitions)> {
         self.order.values().filter_map(|id| Some((*id, &self.topics.get(id)?.partitions)))
-    }
-
-    /// Returns the topics that were queued since the last call.
-    pub(super) fn take_added(&mut self) -> Vec<Uuid> {
-        let first = std::mem::replace(&mut self.first_added, self.next_position);
-        self.order.range(first..).map(|(_, id)| *id).collect()
     }
 
     fn oldest_sequence(&self) -> Option<u64> {

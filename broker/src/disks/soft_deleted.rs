@@ -2,7 +2,6 @@
 
 use std::{
     collections::{HashMap, HashSet},
-    path::PathBuf,
     sync::Arc,
 };
 
@@ -11,41 +10,9 @@ use milena_coordinators::transactions::{Marker, Producer};
 use milena_coordinators_io::{Coordinators, Orphans};
 use milena_node::node::Node;
 use milena_replicas::{Partition, View};
-use milena_storage::{LogDir, LogDirs, LogLocation, StorageError};
-use tracing::{error, info, warn};
+use milena_storage::StorageError;
+use tracing::{error, info};
 use uuid::Uuid;
-
-/// Number of logs in a directory from which their reopening is prepared together. Fewer logs sync on their own, which
-/// does not wait for other files on the volume.
-pub(super) const MIN_PREPARED_LOGS: usize = 64;
-
-/// The closed logs that a large restore is about to open, by log directory.
-pub(super) struct Reopening(Vec<(Arc<LogDir>, Vec<PathBuf>)>);
-
-impl Reopening {
-    /// Finds the closed logs of these topics, without reading the disk. Returns `None` if there are only few.
-    pub(super) fn find(dirs: &LogDirs, topics: &[Uuid]) -> Option<Reopening> {
-        let mut found = Vec::new();
-        for dir in dirs.in_service() {
-            let logs = topics.iter().flat_map(|id| dir.unserved_logs(*id));
-            let closed = logs.filter(|log| log.location != LogLocation::Unmarked);
-            let paths: Vec<PathBuf> = closed.map(|log| log.dir.path).collect();
-            if paths.len() >= MIN_PREPARED_LOGS {
-                found.push((dir.clone(), paths));
-            }
-        }
-        (!found.is_empty()).then_some(Reopening(found))
-    }
-
-    /// Syncs the logs together, so that opening them needs no sync. This can take seconds.
-    pub(super) fn prepare(&self) {
-        for (dir, logs) in &self.0 {
-            if let Err(error) = dir.prepare_reopening(logs) {
-                warn!(directory = %dir.path().display(), %error, "cannot sync the logs of restored topics together");
-            }
-        }
-    }
-}
 
 /// Replicas whose logs were reopened after their topic had been soft-deleted or missing.
 #[derive(Default)]

@@ -17,12 +17,7 @@ use milena_storage::{LogDirs, OpenMode, Owner};
 use uuid::Uuid;
 
 use super::*;
-use crate::{
-    api,
-    broker::Broker,
-    disks::{batch::MAX_LOGS, soft_deleted::MIN_PREPARED_LOGS},
-    testing,
-};
+use crate::{api, broker::Broker, disks::batch::MAX_LOGS, testing};
 
 const OLD: Uuid = Uuid::from_u128(1);
 const NEW: Uuid = Uuid::from_u128(2);
@@ -294,26 +289,6 @@ async fn late_checkpoint_delays_new_logs_but_no_leader_change() {
     );
     stop.send_replace(true);
     serving.await.unwrap();
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn only_a_large_restore_is_prepared_before_its_first_batch() {
-    let root = tempfile::tempdir().unwrap();
-    let mut broker = Fixture::start(root.path(), &["a"], empty());
-    let lock = broker.manager.housekeeping.checkpoint_lock();
-    for (id, partitions, is_prepared) in [(OLD, 1, false), (NEW, MIN_PREPARED_LOGS, true)] {
-        let name = id.to_string();
-        broker.put(id, &name, partitions, 0);
-        broker.settle();
-        broker.soft_delete(id);
-        broker.settle();
-        broker.put(id, &name, partitions, 1);
-        broker.apply();
-        broker.manager.prepare_or_step(lock.clone().lock_owned().await);
-        assert_eq!(broker.manager.hosted.topic(id).is_none(), is_prepared);
-        broker.manager.prepare_or_step(lock.clone().lock_owned().await);
-        assert!(broker.manager.hosted.topic(id).is_some());
-    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

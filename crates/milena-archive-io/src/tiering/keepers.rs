@@ -28,9 +28,6 @@ const TICK: Duration = Duration::from_millis(500);
 /// Minimum interval between iterations of the loop in [`run`], so that one iteration handles a whole burst of
 /// metadata changes.
 const MIN_LOOP_INTERVAL: Duration = Duration::from_millis(20);
-/// Ratio of the pause after a metadata change to the time that handling it took. Each change visits all replicas, so
-/// this bounds the CPU use while thousands of topics are created or deleted. The pause is at most [`TICK`].
-const CHANGE_PAUSE_FACTOR: u32 = 10;
 /// Delays before a partition's tiering work (upload, expiry, compaction) is retried after a failure.
 const RETRY_WAITS: ExponentialBuilder = ExponentialBuilder::new()
     .with_min_delay(Duration::from_millis(200))
@@ -109,7 +106,6 @@ pub(super) async fn run(node: &Arc<Node>, storage: &Arc<Storage>, archive: &Arc<
         }
         let postpones_rolls = roll::may_postpone(&config, storage.packed_at.lock().map(|at| at.elapsed()))
             && !node.dirs.in_service().any(|dir| dir.is_low_on_space());
-        let began = Instant::now();
         block_in_place(|| match is_tick {
             true => scanner.scan(&node.view(), Instant::now(), |replica| {
                 let watched = follow_replica(node, storage, &mut all, replica)?;
@@ -126,8 +122,7 @@ pub(super) async fn run(node: &Arc<Node>, storage: &Arc<Storage>, archive: &Arc<
             audited_at = Instant::now();
             audit_next(&all, &mut audit_queue);
         }
-        let pause = if is_tick { Duration::ZERO } else { began.elapsed() * CHANGE_PAUSE_FACTOR };
-        sleep(pause.clamp(MIN_LOOP_INTERVAL, TICK)).await;
+        sleep(MIN_LOOP_INTERVAL).await;
     }
 }
 

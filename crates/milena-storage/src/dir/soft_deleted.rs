@@ -140,15 +140,6 @@ impl LogDir {
         self.mark_soft_deleted(tp, bounds)
     }
 
-    /// Does the syncs that reopening these closed logs needs, for all of them at once. Otherwise each log syncs when it
-    /// is opened. No log may be opened, renamed or removed during this call.
-    ///
-    /// # Errors
-    /// A file operation failed. The logs can still be opened, unless the directory has gone offline.
-    pub fn prepare_reopening(&self, logs: &[PathBuf]) -> Result<(), StorageError> {
-        self.disk.journal().revoke_closed_together(&self.disk, logs)
-    }
-
     /// Before a soft-deleted log is reopened, copies the offsets that were saved in its directory back to the
     /// in-memory checkpoints. Returns false if there are no saved offsets, which means that the log was not
     /// soft-deleted.

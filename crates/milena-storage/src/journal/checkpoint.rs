@@ -113,7 +113,7 @@ fn sync_segment(disk: &Disk, log: &Shared, segment: &Segment) -> Result<bool, St
 
 /// Writes the files' dirty pages to disk, a few files at a time. Unlike a sync of each file, this commits no
 /// file system transaction, which would block appends.
-pub(super) fn write_back(paths: impl Iterator<Item = PathBuf>) -> Result<(), StorageError> {
+fn write_back(paths: impl Iterator<Item = PathBuf>) -> Result<(), StorageError> {
     let check = |result: io::Result<()>, path: &PathBuf| match result {
         Err(error) if !is_unsupported(&error) => Err(StorageError::not_synced("write back", path, error)),
         _ => Ok(()),

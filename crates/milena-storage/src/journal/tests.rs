@@ -405,26 +405,3 @@ fn requested_flushes_move_to_the_journal_except_for_large_batches() {
     dir.mark_clean_shutdown(1).unwrap();
     assert!(is_empty(root.path()));
 }
-
-#[test]
-fn prepared_log_is_reopened_without_a_sync() {
-    for is_prepared in [false, true] {
-        let root = scratch();
-        let mounted = faulty::mount(root.path(), 1);
-        let dir = open(root.path()).unwrap();
-        let mut log = dir.create_log(&partition(), ids::random(), Arc::default(), 0).unwrap();
-        for _ in 0..2 {
-            append(&mut log, 10);
-            testing::flush(dir.disk(), std::slice::from_ref(&log.shared)).unwrap();
-        }
-        log.close_for_recovery();
-        dir.mark_soft_deleted(&partition(), Default::default()).unwrap();
-        if is_prepared {
-            dir.prepare_reopening(&[dir.partition_path(&partition())]).unwrap();
-        }
-        let failure = faulty::Failure { op: faulty::Op::Sync, after: 0, errno: rustix::io::Errno::IO };
-        mounted.disk(|disk| disk.plan(faulty::Plan { failure: Some(failure), ..Default::default() }));
-        let needs_no_sync = is_prepared && dir.disk().supports_syncfs();
-        assert_eq!(dir.open_log(&partition(), Arc::default(), 0).is_ok(), needs_no_sync);
-    }
-}

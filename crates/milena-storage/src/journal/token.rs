@@ -1,11 +1,9 @@
 //! Tokens, which tie journal entries to a log's directory.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use super::{
-    Journal,
-    checkpoint::write_back,
-    handle_error,
+    Journal, handle_error,
     planted::{Bug, is_planted},
 };
 use crate::{
@@ -51,7 +49,15 @@ impl Journal {
         if self.limits.get().is_none() || is_planted(Bug::ReopenWithoutRevoking) {
             return Ok(());
         }
-        let (tokens, mut segments) = self.list_tokens_and_segments(dir)?;
+        let (mut tokens, mut segments) = (Vec::new(), Vec::new());
+        fs::list(dir, |entry| {
+            tokens
+                .extend(Token::parse(entry.name()).filter(|it| it.0 >> 64 == u128::from(self.token_prefix)));
+            if let SegmentFile::Log(base_offset) = parse_file_name(entry.name()) {
+                segments.push(base_offset);
+            }
+            Ok(())
+        })?;
         if tokens.is_empty() {
             return Ok(());
         }
@@ -65,49 +71,5 @@ impl Journal {
         tokens.into_iter().try_for_each(|token| fs::remove(&dir.join(token.file_name())))?;
         // A retry would no longer find the tokens, so even a lack of descriptors is a failure here.
         fs::sync_dir(dir).inspect_err(|error| disk.fail(&error.to_string()))
-    }
-
-    /// Like [`Journal::revoke_closed`] for several logs, which share 2 syncs of the file system. Does nothing if the
-    /// file system has no such sync.
-    pub(crate) fn revoke_closed_together(&self, disk: &Disk, dirs: &[PathBuf]) -> Result<(), StorageError> {
-        if self.limits.get().is_none() || !disk.supports_syncfs() {
-            return Ok(());
-        }
-        let mut token_files = Vec::new();
-        let mut segment_files = Vec::new();
-        for dir in dirs {
-            let (tokens, segments) = self.list_tokens_and_segments(dir)?;
-            if !tokens.is_empty() {
-                token_files.extend(tokens.into_iter().map(|token| dir.join(token.file_name())));
-                segment_files.extend(segments.into_iter().map(|base| dir.join(file_name(base, "log"))));
-            }
-        }
-        if token_files.is_empty() {
-            return Ok(());
-        }
-        let sync = || disk.sync_all().inspect_err(|error| disk.fail(&error.to_string()));
-        if !is_planted(Bug::RevokeWithoutSync) {
-            write_back(segment_files.into_iter()).inspect_err(|error| handle_error(disk, error))?;
-            sync()?;
-        }
-        disk.check()?;
-        let removed = token_files.iter().try_for_each(|path| fs::remove(path));
-        // Also sync after a failed removal, because a retry would not find the tokens that are already gone.
-        sync().and(removed)
-    }
-
-    /// Returns this process's tokens in a log's directory, and the base offsets of its segments.
-    fn list_tokens_and_segments(&self, dir: &Path) -> Result<(Vec<Token>, Vec<i64>), StorageError> {
-        let mut tokens = Vec::new();
-        let mut segments = Vec::new();
-        fs::list(dir, |entry| {
-            tokens
-                .extend(Token::parse(entry.name()).filter(|it| it.0 >> 64 == u128::from(self.token_prefix)));
-            if let SegmentFile::Log(base_offset) = parse_file_name(entry.name()) {
-                segments.push(base_offset);
-            }
-            Ok(())
-        })?;
-        Ok((tokens, segments))
     }
 }

@@ -270,10 +270,6 @@ impl Log {
             || stored.active.is_some() && stored.active_summary(&self.active).is_none()
             || !self.summary_entries().iter().filter(|entry| !entry.is_active).eq(stored.entries.values())
         {
-            if self.shared.segments().len() == 1 {
-                // The file records no damage. A rename over it would make ext4 write the new file at once.
-                fs::remove(&self.shared.dir.join(SUMMARIES_FILE))?;
-            }
             self.store_summaries()?;
         }
         if start.may_have_gaps {

@@ -41,7 +41,6 @@ const RETENTION_AND_CRASH: Scenario = scenario(&[Roll, Retention, Kill]);
 const RE_CREATION: Scenario = scenario(&[Recreate, Append, Sync, Append, Flush, Append, Flush]);
 const SOFT_DELETION: Scenario = scenario(&[SoftDelete, Checkpoint]);
 const REOPENING: Scenario = scenario(&[SoftDelete, Restore]);
-const PREPARED_REOPENING: Scenario = scenario(&[SoftDelete, PrepareReopening, Restore]);
 const LARGE_BATCH: Scenario = scenario(&[AppendLarge, Flush, Append, Flush]);
 const FULL_JOURNAL: Scenario = scenario(&[
     Switch, Append, Flush, Append, Flush, Append, Flush, Append, Flush, Checkpoint, Append, Flush,
@@ -104,7 +103,7 @@ fn changed_bytes_are_never_replayed() {
 
 #[test]
 fn closed_and_deleted_files_lose_nothing() {
-    [RETENTION, RETENTION_AND_CRASH, RE_CREATION, SOFT_DELETION, REOPENING, PREPARED_REOPENING]
+    [RETENTION, RETENTION_AND_CRASH, RE_CREATION, SOFT_DELETION, REOPENING]
         .into_iter()
         .for_each(Scenario::run_with_every_fault);
 }
@@ -160,7 +159,6 @@ fn every_planted_bug_is_found() {
         (Bug::KeepToken, EMPTYING),
         (Bug::KeepToken, COMPACTION),
         (Bug::RevokeWithoutSync, COMPACTION),
-        (Bug::RevokeWithoutSync, PREPARED_REOPENING),
         (Bug::ReopenWithoutRevoking, REOPENING),
         (Bug::ReuseWithoutSync, REUSE),
         (Bug::SkipClosedLogs, SOFT_DELETION),

@@ -51,8 +51,6 @@ pub(super) enum Step {
     Recreate,
     /// Closes the log and renames its directory.
     SoftDelete,
-    /// Revokes the tokens of all closed logs together.
-    PrepareReopening,
     Restore,
     /// Shuts down cleanly and starts again, like the next two.
     Stop,
@@ -286,13 +284,6 @@ impl Broker {
             Step::Checkpoint => testing::checkpoint(&self.disk()),
             Step::Erase => testing::clean_up(&self.disk()),
             Step::Shrink => testing::give_back_space(&self.disk()),
-            Step::PrepareReopening => {
-                let dir = self.dir.as_ref().unwrap();
-                let is_open =
-                    |tp: &TopicPartition| self.partitions.iter().any(|it| it.tp == *tp && it.log.is_some());
-                let closed: Vec<_> = dir.closed(is_open)?.into_iter().map(|log| log.path).collect();
-                dir.prepare_reopening(&closed)
-            }
             Step::Stop => self.stop(),
             Step::Kill | Step::PowerLoss => self.start(),
             Step::RunOldRelease => self.run_old_release(),

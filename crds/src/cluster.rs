@@ -372,7 +372,7 @@ pub struct KafkaClusterStatus {
     #[serde(default)]
     pub reassigning_partitions: i32,
     /// Replicas that are queued to move off drained brokers or onto new brokers, not counting
-    /// reassigningPartitions. A few move at a time.
+    /// reassigningPartitions.
     #[serde(default)]
     pub replicas_to_move: i32,
     /// Bytes that new replicas still have to copy, as reported by leaders. Updated every few seconds.
@@ -386,9 +386,9 @@ pub struct KafkaClusterStatus {
     /// onto a new broker automatically and then adds it here.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub settled_brokers: Option<Vec<i32>>,
-    /// Ids of the drained brokers that restore the partitions' spread over the zones when their drain ends.
+    /// The drained brokers that restore the partitions' spread over the zones when they return.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub returning_brokers: Vec<i32>,
+    pub returning_brokers: Vec<ReturningBroker>,
     /// The broker whose disks are being replaced.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replacing: Option<Replacing>,
@@ -400,6 +400,15 @@ pub struct KafkaClusterStatus {
     /// annotation or is re-applied. To repeat it, append `#` and any text.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub carried_out: CompletedRequests,
+}
+
+/// A drained broker whose zone had a replica of nearly every partition.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ReturningBroker {
+    /// Broker id.
+    pub id: i32,
+    /// The broker's zone before the drain. In another zone, the broker gets only its share.
+    pub zone: String,
 }
 
 /// A broker that restarts on empty disks, because of the annotation `milena.dev/replace-brokers` or because

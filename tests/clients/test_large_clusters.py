@@ -100,7 +100,7 @@ def test_only_broker_of_a_zone_returns_from_a_drain_and_leads_at_once(tmp_path):
         with cluster.checked_traffic(TOPICS[0]):
             cluster.kubectl("annotate", "mkc/demo", "milena.dev/empty-brokers=2")
             cluster.wait_for_moves([0, 1, 3, 4])
-            assert cluster.get("kc/demo")["status"]["returningBrokers"] == [2]
+            assert [broker["id"] for broker in cluster.get("kc/demo")["status"]["returningBrokers"]] == [2]
             cluster.stop("operator")
             cluster.run_operator()
             cluster.kubectl("annotate", "mkc/demo", "milena.dev/empty-brokers-")

@@ -42,6 +42,8 @@ pub const CHECKED_TIMESTAMPS: &str = "milena.checked.timestamps.version";
 /// - Level 5: the broker also reads manifests and restore points that have pages.
 /// - Level 6: a replica that skips history also loads the producer state before it joins the ISR.
 pub const OBJECT_STORAGE: &str = "milena.object.storage.version";
+/// The level of [`OBJECT_STORAGE`] that all brokers need before a new replica skips history.
+pub const SKIP_HISTORY_LEVEL: i16 = 6;
 
 /// The feature that the upgrade gate of 0.3.0 requires, so a rollback needs it. It is not listed in ApiVersions
 /// responses.

@@ -167,20 +167,24 @@ impl Chunks {
         changed
     }
 
-    /// Updates [`Self::awaiting_leader`] for a partition that has changed or was removed. A move that only changes
-    /// the order of the replicas ends at once.
+    /// Updates [`Self::awaiting_leader`] for a partition that has changed or was removed.
     fn update_awaiting_leader(&mut self, key: &str, before: &str, after: Option<&String>) {
         let Ok(key) = key.parse::<PartitionKey>() else { return };
         let after = after.and_then(|text| text.parse::<PartitionState>().ok());
         match after {
             Some(after) if !after.is_reassigning() && after.leader.as_ref() != after.replicas.first() => {
-                let is_reordered = |before: PartitionState| before.replicas.first() != after.replicas.first();
-                if moves(before) || before.parse().is_ok_and(is_reordered) {
+                if moves(before) {
                     self.awaiting_leader.insert(key);
                 }
             }
             _ => _ = self.awaiting_leader.remove(&key),
         }
+    }
+
+    /// Treats a new order of these partitions' replicas like the end of a move. The stored states do not show who
+    /// changed an order, and users pace their own elections.
+    pub(crate) fn await_leaders(&mut self, reordered: Vec<PartitionKey>) {
+        self.awaiting_leader.extend(reordered);
     }
 
     /// Returns the partitions whose preferred leader has not led since their last move ended.

@@ -46,8 +46,8 @@ pub struct Cluster {
     /// Brokers that do not count as new, because the automatic rebalancing after a scale-up has already been
     /// done for them. Read from the KafkaCluster's status, and `None` before that status is first written.
     pub settled: Option<BTreeSet<i32>>,
-    /// The drained brokers that restore the spread over the zones when they join again. Read from the status.
-    pub returning: BTreeSet<i32>,
+    /// The zone of each broker in `status.returningBrokers`.
+    pub returning: BTreeMap<i32, String>,
     /// Whether the cluster is paused. No reassignment starts, and no soft-deleted or missing topic expires.
     pub paused: bool,
     /// Whether the brokers are stopped on purpose.
@@ -128,7 +128,12 @@ impl From<&KafkaCluster> for Cluster {
             brokers: object.spec.brokers,
             pooled: object.spec.broker_ids().split_off(&object.spec.brokers),
             settled: settled.map(|ids| ids.iter().copied().collect()),
-            returning: object.status.iter().flat_map(|status| &status.returning_brokers).copied().collect(),
+            returning: object
+                .status
+                .iter()
+                .flat_map(|status| &status.returning_brokers)
+                .map(|it| (it.id, it.zone.clone()))
+                .collect(),
             restored: DeclaredRestore::of(object.metadata.annotations.as_ref()),
             paused: paused::is_set(object.metadata.annotations.as_ref()),
             hibernation: object.hibernation(),

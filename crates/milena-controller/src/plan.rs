@@ -183,9 +183,9 @@ pub struct Summary {
     /// Brokers that have received their share of partitions after joining the cluster. The caller must save
     /// them in the KafkaCluster's status.
     pub settled: BTreeSet<i32>,
-    /// Drained brokers that restore the spread over the zones when they join again. The caller saves them in the
-    /// KafkaCluster's status.
-    pub returning: BTreeSet<i32>,
+    /// The zone of each drained broker that restores the spread over the zones when it joins again. The caller saves
+    /// them in the KafkaCluster's status.
+    pub returning: BTreeMap<i32, String>,
     /// Number of partitions that have no leader because their state is still being recovered after an etcd
     /// restore.
     pub held: usize,
@@ -210,7 +210,8 @@ impl Controller {
     /// [`Controller::chunk_failed`].
     pub fn plan(&mut self, now: Timestamp) -> Plan {
         let completed_moves = self.inputs.chunks.take_completed_moves();
-        let plan = self.planner.plan(&self.inputs, completed_moves, now);
+        let (plan, reordered) = self.planner.plan(&self.inputs, completed_moves, now);
+        self.inputs.chunks.await_leaders(reordered);
         if self.inputs.cluster.is_some() {
             self.inputs.confirmed.clear();
         }
@@ -363,7 +364,8 @@ impl Controller {
 
 impl Planner {
     /// Computes a plan. `completed_moves` is the number of reassignments that have finished since the last plan.
-    fn plan(&mut self, inputs: &Inputs, completed_moves: usize, now: Timestamp) -> Plan {
+    /// Also returns [`Writes::reordered`].
+    fn plan(&mut self, inputs: &Inputs, completed_moves: usize, now: Timestamp) -> (Plan, Vec<PartitionKey>) {
         let (mut plan, mut has_elections) = (Plan::default(), false);
         self.update_handovers(inputs);
         self.expire_recovery_waits(now);
@@ -419,8 +421,9 @@ impl Planner {
             None => self.placer.reset(0),
         }
         plan.runs = std::mem::take(&mut writes.runs);
+        let reordered = std::mem::take(&mut writes.reordered);
         plan.partitions = writes.finish(&self.absent);
-        plan
+        (plan, reordered)
     }
 
     /// Reports topics that have data but no KafkaTopic. Their data is deleted only on request or after

@@ -53,8 +53,8 @@ pub(crate) struct Reassignments {
     pub(crate) request: Option<String>,
     /// The brokers that have received their share of the partitions.
     pub(crate) settled: BTreeSet<i32>,
-    /// The drained brokers that restore the spread over the zones when they join again.
-    pub(crate) returning: BTreeSet<i32>,
+    /// The zone of each drained broker that restores the spread over the zones when it joins again.
+    pub(crate) returning: BTreeMap<i32, String>,
     /// The blockers that the last search found.
     pub(crate) blockers: DrainBlockers,
     pub(crate) pin_advice: PinAdvice,
@@ -280,9 +280,9 @@ impl Reassignments {
     /// settled, because a change would restart the job.
     fn update_returning(&mut self, view: &ClusterView<'_>) {
         let cluster = view.cluster;
-        self.returning.extend(&cluster.returning);
+        self.returning.extend(cluster.returning.clone());
         self.returning
-            .retain(|id| cluster.wants(*id) && (cluster.is_leaving(*id) || !cluster.is_settled(*id)));
+            .retain(|id, _| cluster.wants(*id) && (cluster.is_leaving(*id) || !cluster.is_settled(*id)));
     }
 
     /// Updates [`Self::settled`] from the stored list and the progress of the job.
@@ -294,8 +294,9 @@ impl Reassignments {
         self.update_returning(view);
         let Some(Job { basis, queue: Some(queue), .. }) = &self.job else { return };
         self.settled.retain(|id| !queue.drained.contains(id));
-        // The ID of a removed broker may return in another zone.
-        self.returning.extend(queue.in_spread_zones.intersection(&cluster.leaving));
+        // A broker that a scale-down removes may never return.
+        let may_return = queue.in_spread_zones.iter().filter(|(id, _)| cluster.leaving.contains(*id));
+        self.returning.extend(may_return.map(|(id, zone)| (*id, zone.clone())));
         // New brokers settle together, because their shares depend on the zones of all of them.
         let is_up = |id| self.settled.contains(&id) || view.availability(id) == Availability::Up;
         if queue.is_empty() && !queue.is_outdated && cluster.eligible_brokers().all(is_up) {

@@ -43,6 +43,8 @@ pub(crate) struct Writes<'a> {
     pub(crate) should_pin: BTreeMap<PartitionKey, bool>,
     /// The first new partition of each topic for which the model has chosen replicas.
     pub(crate) placed: Vec<PartitionKey>,
+    /// The partitions to which a planned move gives a new preferred leader without a copy.
+    pub(crate) reordered: Vec<PartitionKey>,
 }
 
 impl<'a> Writes<'a> {
@@ -58,6 +60,7 @@ impl<'a> Writes<'a> {
             batches: Batches::default(),
             should_pin: BTreeMap::new(),
             placed: Vec::new(),
+            reordered: Vec::new(),
         }
     }
 

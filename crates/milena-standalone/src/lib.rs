@@ -23,7 +23,8 @@ use std::{
 
 use k8s_openapi::jiff::Timestamp;
 use kafka_protocol::ResponseError;
-use milena_cluster_protocol::{features::HANDOVER, handovers, log_ends};
+use milena_cluster_protocol::features::{HANDOVER, OBJECT_STORAGE, SKIP_HISTORY_LEVEL};
+use milena_cluster_protocol::{handovers, log_ends};
 use milena_control::{
     Refusal,
     cluster::{BrokerInfo, ClusterImage},
@@ -161,6 +162,7 @@ impl Standalone {
             draining: false,
             disk_fault: None,
             supports_handover: info.features.level(HANDOVER) > 0,
+            can_skip_history: info.features.level(OBJECT_STORAGE) >= SKIP_HISTORY_LEVEL,
             offline: Default::default(),
             older: Default::default(),
             lists_topics: false,

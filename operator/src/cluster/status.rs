@@ -6,7 +6,7 @@ use kube::api::{Api, Patch, PatchParams};
 use kube::runtime::events::EventType;
 use kube::{Resource as _, ResourceExt as _};
 use milena_cluster_protocol::introduction::members;
-use milena_crds::cluster::ListenerStatus;
+use milena_crds::cluster::{ListenerStatus, ReturningBroker};
 use milena_crds::names;
 use milena_crds::restore::DeclaredRestore;
 use milena_crds::topic::requests::HasCompletedRequests as _;
@@ -403,7 +403,11 @@ fn status(
         bytes_to_move: summary.bytes,
         partitions_moved: summary.moved,
         settled_brokers: Some(summary.settled.into_iter().collect()),
-        returning_brokers: summary.returning.into_iter().collect(),
+        returning_brokers: summary
+            .returning
+            .into_iter()
+            .map(|(id, zone)| ReturningBroker { id, zone })
+            .collect(),
         replacing: findings.replacement.replacing.clone(),
         missing_topics: summary.missing,
         carried_out: cluster.carried_out().cloned().unwrap_or_default(),

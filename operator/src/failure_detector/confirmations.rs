@@ -87,6 +87,7 @@ mod tests {
             draining: false,
             disk_fault: None,
             supports_handover: false,
+            can_skip_history: false,
             offline: Default::default(),
             older: Default::default(),
             lists_topics: true,

@@ -43,8 +43,8 @@ pub(crate) struct Summary {
     pub to_move: i32,
     /// Brokers that have received their share of the partitions since they joined the cluster.
     pub settled: BTreeSet<i32>,
-    /// Drained brokers that restore the spread over the zones when they join again.
-    pub returning: BTreeSet<i32>,
+    /// The zone of each drained broker that restores the spread over the zones when it joins again.
+    pub returning: BTreeMap<i32, String>,
     /// Bytes that new replicas still have to copy.
     pub bytes: i64,
     /// Partitions that have moved since the reassignments started.

@@ -5238,14 +5238,25 @@ spec:
                 default: 0
                 description: |-
                   Replicas that are queued to move off drained brokers or onto new brokers, not counting
-                  reassigningPartitions. A few move at a time.
+                  reassigningPartitions.
                 format: int32
                 type: integer
               returningBrokers:
-                description: Ids of the drained brokers that restore the partitions' spread over the zones when their drain ends.
+                description: The drained brokers that restore the partitions' spread over the zones when they return.
                 items:
-                  format: int32
-                  type: integer
+                  description: A drained broker whose zone had a replica of nearly every partition.
+                  properties:
+                    id:
+                      description: Broker id.
+                      format: int32
+                      type: integer
+                    zone:
+                      description: The broker's zone before the drain. In another zone, the broker gets only its share.
+                      type: string
+                  required:
+                  - id
+                  - zone
+                  type: object
                 type: array
               schemaRegistryUrl:
                 description: The value for the clients' schema.registry.url, if spec.schemaRegistry is set.

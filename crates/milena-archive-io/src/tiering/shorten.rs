@@ -2,15 +2,13 @@
 //! rule 25).
 
 use milena_archive::tier::Policy;
+use milena_cluster_protocol::features::SKIP_HISTORY_LEVEL;
 use milena_control::cluster::{ClusterImage, OBJECT_STORAGE};
 use milena_records::deletion::SHORTENED_LOG_KEEPS_MS;
 use milena_replicas::{LogCopy, Partition, clock};
 use milena_storage::clock::doubted_ms;
 use tokio::task::block_in_place;
 use tracing::{debug, info};
-
-/// The lowest level of the [`OBJECT_STORAGE`] feature at which a replica that skips history waits for the producer state.
-const SKIP_FEATURE_LEVEL: i16 = 6;
 
 /// Chooses one offset per copy. A move's offset follows from its start time, so a new leader chooses the same one.
 #[derive(Default)]
@@ -24,7 +22,7 @@ impl Shortener {
         let Some((copy, copied_to)) = replica.skippable_copy() else { return };
         if !policy.all_read_bucket
             || image.from_cache
-            || image.features().level(OBJECT_STORAGE) < SKIP_FEATURE_LEVEL
+            || image.features().level(OBJECT_STORAGE) < SKIP_HISTORY_LEVEL
         {
             return;
         }

@@ -18,6 +18,9 @@ use super::steps::{SAMPLE, Shift, median_size};
 
 /// The work in one slice, in about the number of partitions read or costs compared.
 const SLICE: usize = 20_000;
+/// Percentage of the partitions from which a zone counts as having had them all. It is well above a single broker's
+/// share, which is 75% with 4 brokers and 3 replicas.
+const MOST_PERCENT: usize = 90;
 
 /// What a search is for.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -116,6 +119,15 @@ struct Cursor {
     was_even: bool,
 }
 
+/// Counts of the partitions that need a zone for their spread.
+#[derive(Clone, Copy, Debug, Default)]
+struct ZoneUsage {
+    /// Partitions with a replica in the zone.
+    present: usize,
+    /// Partitions that lack the zone, and have several replicas in another zone.
+    lacking: usize,
+}
+
 /// A plan that is being computed.
 #[derive(Debug)]
 pub(crate) struct Search {
@@ -126,8 +138,8 @@ pub(crate) struct Search {
     passes: VecDeque<Pass>,
     cursor: Cursor,
     handovers: Handovers,
-    /// For a drain: the zones that some partition lacked although it had several replicas in another zone.
-    underused_zones: BTreeSet<Option<i32>>,
+    /// For a drain: how the partitions used each zone before it.
+    zone_usage: BTreeMap<Option<i32>, ZoneUsage>,
     pub(crate) moves: Vec<Move>,
     pub(crate) blockers: DrainBlockers,
 }
@@ -136,7 +148,7 @@ impl Search {
     /// Starts a search on a model of empty brokers.
     pub(crate) fn new(model: Model, scope: Scope, topics: Vec<Uuid>) -> Self {
         let passes = scope.passes();
-        let (cursor, handovers, underused_zones, moves, blockers) = Default::default();
+        let (cursor, handovers, zone_usage, moves, blockers) = Default::default();
         Self {
             model,
             scope,
@@ -145,17 +157,31 @@ impl Search {
             passes,
             cursor,
             handovers,
-            underused_zones,
+            zone_usage,
             moves,
             blockers,
         }
     }
 
-    /// Returns whether, before the planned drain, a broker's zone had a replica of every partition that would
-    /// otherwise have several replicas in one zone.
-    pub(crate) fn was_zone_fully_used(&self, broker: i32) -> bool {
-        let host = self.model.hosts.get(&broker);
-        host.is_some_and(|host| host.zone.is_some() && !self.underused_zones.contains(&host.zone))
+    /// Returns whether, before the planned drain, a zone had [`MOST_PERCENT`] of the partitions that need it.
+    pub(crate) fn had_most_partitions(&self, zone: &str) -> bool {
+        let zone = self.model.zones.get(zone).copied();
+        let ZoneUsage { present, lacking } = self.zone_usage.get(&zone).copied().unwrap_or_default();
+        present * 100 >= (present + lacking) * MOST_PERCENT
+    }
+
+    fn count_zone_usage(&mut self, partition: &Partition) {
+        for zone in self.model.lacking_zones(partition) {
+            self.zone_usage.entry(zone).or_default().lacking += 1;
+        }
+        // Partitions with few replicas are spread without a third zone, so they would inflate its percentage.
+        if partition.replicas.len() < self.model.zones.len().min(3) || partition.mobility != Mobility::Free {
+            return;
+        }
+        let hosts = partition.replicas.iter().filter_map(|id| self.model.hosts.get(id));
+        for zone in hosts.map(|host| host.zone).collect::<BTreeSet<_>>() {
+            self.zone_usage.entry(zone).or_default().present += 1;
+        }
     }
 
     /// Does one slice of the work, and returns whether the plan is complete. `read` returns a topic's partitions.
@@ -181,7 +207,7 @@ impl Search {
         partitions.sort_by_key(|partition| Reverse(partition.size));
         partitions.iter().for_each(|partition| self.model.add(partition));
         if self.scope.drain {
-            self.underused_zones.extend(partitions.iter().flat_map(|it| self.model.lacking_zones(it)));
+            partitions.iter().for_each(|partition| self.count_zone_usage(partition));
         }
         self.topics.push(Topic { id, partitions, must_stay_even: false, is_even: None });
         if self.unread.is_empty() {

@@ -96,7 +96,7 @@ impl ClusterView<'_> {
         size.min(bytes_per_second.saturating_mul(SHORTENED_LOG_KEEPS_MS / 1000))
     }
 
-    /// Predicts from a topic's configs whether its moves skip history. The leaders decide that.
+    /// Predicts from a topic's configs and the feature level whether its moves skip history. The leaders decide that.
     fn skips_history(&self, topic: Uuid) -> bool {
         let Some(object) = self.owners(topic).next() else { return false };
         let value = |name| {
@@ -104,7 +104,9 @@ impl ClusterView<'_> {
             row.map(|row| effective(row, &object.spec.config, &self.cluster.config)).unwrap_or_default()
         };
         let limit = |name| value(name).parse().unwrap_or(-1);
-        value("remote.storage.enable") == "true"
+        self.brokers.values().all(|broker| broker.can_skip_history)
+            && value("remote.storage.enable") == "true"
+            && value("remote.log.copy.disable") == "false"
             && value("milena.replica.skip.history") != "never"
             && !value("cleanup.policy").contains("compact")
             && (may_shorten_log(limit("local.retention.ms"), limit("retention.ms"))

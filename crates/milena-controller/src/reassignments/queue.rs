@@ -1,6 +1,6 @@
 //! Starts the moves of a plan, as fast as the brokers' [limits](super::limits) allow.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use milena_crds::partition::{MoveCause, PartitionKey};
 
@@ -24,8 +24,8 @@ pub(super) struct Queue {
     moves: VecDeque<Move>,
     /// The leaving brokers that lose replicas.
     pub(super) drained: BTreeSet<i32>,
-    /// The brokers in `drained` that pass [`Search::was_zone_fully_used`].
-    pub(super) in_spread_zones: BTreeSet<i32>,
+    /// The zone of each broker in `drained` that passes [`Search::had_most_partitions`].
+    pub(super) in_spread_zones: BTreeMap<i32, String>,
     /// Whether a move was dropped because its partition or the free space had changed since the search.
     pub(super) is_outdated: bool,
 }
@@ -40,7 +40,8 @@ impl Queue {
         moves.sort_by_cached_key(|it| !view.chunks.reassigning().contains_key(&key(it)));
         let sources = moves.iter().flat_map(|it| it.partition.donors());
         let drained: BTreeSet<i32> = sources.filter(|id| view.cluster.is_leaving(*id)).collect();
-        let in_spread_zones = drained.iter().copied().filter(|id| search.was_zone_fully_used(*id)).collect();
+        let zones = drained.iter().filter_map(|id| Some((*id, view.brokers.get(id)?.rack.clone()?)));
+        let in_spread_zones = zones.filter(|(_, zone)| search.had_most_partitions(zone)).collect();
         Self { moves: moves.into(), drained, in_spread_zones, is_outdated: false }
     }
 
@@ -125,6 +126,9 @@ impl Queue {
             if reassign(chunk, key, &state, &partition.replicas, cause, writes).is_ok() {
                 partition.receivers().for_each(|id| usage.reserve(id, key, size));
                 departures.extend(partition.donors().map(|id| ((key, id), writes.now)));
+                if receivers.is_empty() && partition.replicas.first() != partition.stored.first() {
+                    writes.reordered.push(key);
+                }
             }
         }
     }

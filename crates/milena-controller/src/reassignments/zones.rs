@@ -11,13 +11,13 @@ use crate::placement::Availability;
 /// Returns the brokers that take replicas out of overused zones during a join, or none if the join only gives the
 /// `joining` brokers their share.
 ///
-/// The spread is restored if one of the `returning` brokers joins, or if all brokers of a zone of at least the
-/// average size join. The receivers are the brokers of all such zones. They include old zones, because a broker
-/// that joined earlier may have taken a partition's only replica in an old zone.
+/// The spread is restored when the last of a zone's `returning` brokers joins. The receivers are the brokers of that
+/// zone, and of all zones of at least the average size, because a broker that joined earlier may have taken a
+/// partition's only replica there.
 pub(super) fn respread_receivers(
     view: &ClusterView<'_>,
     joining: &BTreeSet<i32>,
-    returning: &BTreeSet<i32>,
+    returning: &BTreeMap<i32, String>,
 ) -> BTreeSet<i32> {
     let cluster = view.cluster;
     // The first broker that starts must not receive the replicas of its whole zone.
@@ -25,16 +25,27 @@ pub(super) fn respread_receivers(
     if joining.is_empty() || cluster.eligible_brokers().any(is_starting) {
         return BTreeSet::new();
     }
-    let mut zones: BTreeMap<_, BTreeSet<i32>> = BTreeMap::new();
-    for id in cluster.eligible_brokers() {
-        let zone = view.brokers.get(&id).and_then(|broker| broker.rack.as_ref());
-        zones.entry(zone).or_default().insert(id);
+    let zone_of = |id: i32| view.brokers.get(&id).and_then(|broker| broker.rack.as_ref());
+    let mut returned_zones = BTreeSet::new();
+    let mut incomplete_zones = BTreeSet::new();
+    for (id, zone) in returning {
+        if cluster.is_leaving(*id) {
+            incomplete_zones.insert(zone);
+        } else if zone_of(*id) == Some(zone) {
+            returned_zones.insert(zone);
+        }
     }
-    let brokers = cluster.eligible_brokers().count();
-    let is_large = |zone: &BTreeSet<i32>| zone.len() * zones.len() >= brokers;
-    let returns = |zone: &BTreeSet<i32>| !zone.is_disjoint(returning);
-    if !zones.values().any(|zone| returns(zone) || is_large(zone) && zone.is_subset(joining)) {
+    returned_zones.retain(|zone| !incomplete_zones.contains(zone));
+    if returned_zones.is_empty() {
         return BTreeSet::new();
     }
-    zones.values().filter(|zone| returns(zone) || is_large(zone)).flatten().copied().collect()
+    let mut zones: BTreeMap<_, Vec<i32>> = BTreeMap::new();
+    for id in cluster.eligible_brokers() {
+        zones.entry(zone_of(id)).or_default().push(id);
+    }
+    let average_size = cluster.eligible_brokers().count().div_ceil(zones.len());
+    zones.retain(|zone, ids| {
+        ids.len() >= average_size || zone.is_some_and(|zone| returned_zones.contains(zone))
+    });
+    zones.into_values().flatten().collect()
 }

@@ -6,7 +6,7 @@ use super::World;
 use super::moves::{create, lead, replicas, request_moves, set_brokers, settle};
 use crate::Broker;
 
-/// Returns 3 brokers with the topic `a`. No test lets the time for a periodic round pass.
+/// Returns 3 brokers with the topic `a`. Time passes only if a test advances it.
 fn cluster(partitions: i32, auto_rebalance: &str) -> World {
     let mut world = World::new(3);
     let mut cluster = world.cluster.clone().unwrap();
@@ -39,19 +39,28 @@ fn new_broker_leads_its_share_when_the_moves_end() {
 }
 
 #[test]
-fn requested_move_and_new_order_elect_unless_auto_rebalance_is_disabled() {
+fn requested_move_elects_unless_auto_rebalance_is_disabled() {
     for auto_rebalance in ["true", "false"] {
         let mut world = cluster(1, auto_rebalance);
         let old_leader = start_move_to_broker_3(&mut world);
-        let expected = |preferred| Some(if auto_rebalance == "true" { preferred } else { old_leader });
         settle(&mut world);
-        assert_eq!(world.states("a")[0].leader, expected(3));
-        let mut order = replicas(&world, "a").remove(0);
-        order.reverse();
-        request_moves(&mut world, "a", &[(0, &order)]);
-        settle(&mut world);
-        assert_eq!(world.states("a")[0].leader, expected(order[0]));
+        assert_eq!(world.states("a")[0].leader, Some(if auto_rebalance == "true" { 3 } else { old_leader }));
     }
+}
+
+#[test]
+fn requested_reorder_waits_for_the_periodic_round() {
+    let mut world = cluster(1, "true");
+    settle(&mut world);
+    let mut order = replicas(&world, "a").remove(0);
+    order.reverse();
+    request_moves(&mut world, "a", &[(0, &order)]);
+    settle(&mut world);
+    assert_eq!(replicas(&world, "a")[0], order);
+    assert_eq!(world.states("a")[0].leader, Some(order[2]));
+    world.now += SignedDuration::from_mins(5);
+    world.settle();
+    assert_eq!(world.states("a")[0].leader, Some(order[0]));
 }
 
 #[test]

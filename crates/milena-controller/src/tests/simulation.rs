@@ -492,18 +492,26 @@ fn rebalance_spreads_all_partitions_over_an_added_zone() {
         let mut sim = Simulation::new(before, zones);
         (0..8).for_each(|topic| sim.create(&format!("t{topic}"), 8, 3, GIB));
         sim.settle();
-        let new = sim.grow(added);
-        let copied = sim.settle();
-        let on_new_brokers: u64 = new.iter().map(|id| sim.bytes()[id]).sum();
-        assert!(copied <= on_new_brokers / 100 * 105, "a few copies keep the topics even in the old zones");
+        scale_out(&mut sim, added);
         let lacks_zone = sim.states().any(|(_, state)| state.replicas.iter().all(|id| *id < before));
-        assert_eq!(lacks_zone, added == 1);
+        assert!(lacks_zone || added > 1);
         // The request changes the KafkaCluster, so a replica may return to a broker that it has left.
         sim.change(|_| {});
         sim.world.controller.request_rebalance(Some("start"));
         sim.settle();
         sim.assert_spread();
     }
+}
+
+#[test]
+fn rebalance_elects_the_leaders_that_it_reorders() {
+    let mut sim = Simulation::new(3, "abc");
+    sim.change(|cluster| _ = cluster.config.insert("auto.leader.rebalance.enable".to_owned(), "true".into()));
+    create_unpinned(&mut sim, "a", vec![vec![0, 1, 2]; 6]);
+    sim.world.controller.request_rebalance(Some("start"));
+    assert_eq!(sim.settle(), 0);
+    let led_by = |id| sim.states().filter(|(_, state)| state.leader == Some(id)).count();
+    assert_eq!([0, 1, 2].map(led_by), [2; 3]);
 }
 
 #[test]

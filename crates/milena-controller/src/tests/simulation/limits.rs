@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::cluster::{GIB, Simulation};
-use crate::Liveness;
+use crate::{Broker, Liveness};
 
 const MIB: u64 = 1 << 20;
 
@@ -51,26 +51,41 @@ fn broker_receives_more_moves_at_once_if_they_are_small() {
     }
 }
 
+/// Returns a cluster with long tiered logs, and with `change` applied to the topic's config.
+fn tiered_cluster(change: (&str, &str)) -> Simulation {
+    let tiered = [("remote.storage.enable", "true"), ("local.retention.ms", "7200000")];
+    let mut sim = Simulation::new(3, "a");
+    sim.change(|cluster| cluster.has_bucket = true);
+    sim.create("a", 100, 3, 10 * GIB);
+    let config = tiered.into_iter().chain([change]).map(|(key, value)| (key.to_owned(), value.into()));
+    sim.world.change("a", |topic| topic.spec.config.extend(config));
+    sim.settle();
+    sim.traffic = Some(10_000);
+    sim
+}
+
 #[test]
 fn history_that_moves_skip_does_not_count() {
-    let tiered = [("remote.storage.enable", "true"), ("local.retention.ms", "7200000")];
     for (change, expected) in [
         (("retention.ms", "-1"), 64),
         (("retention.ms", "7200000"), 8),
         (("local.retention.ms", "-2"), 8),
         (("remote.storage.enable", "false"), 8),
+        (("remote.log.copy.disable", "true"), 8),
         (("milena.replica.skip.history", "never"), 8),
     ] {
-        let mut sim = Simulation::new(3, "a");
-        sim.change(|cluster| cluster.has_bucket = true);
-        sim.create("a", 100, 3, 10 * GIB);
-        let config = tiered.into_iter().chain([change]).map(|(key, value)| (key.to_owned(), value.into()));
-        sim.world.change("a", |topic| topic.spec.config.extend(config));
-        sim.settle();
-        sim.traffic = Some(10_000);
+        let mut sim = tiered_cluster(change);
         sim.grow(1);
         assert_eq!(peak(&mut sim).to_one_broker, expected, "{change:?}");
     }
+}
+
+#[test]
+fn history_counts_until_all_brokers_can_skip_it() {
+    let mut sim = tiered_cluster(("retention.ms", "-1"));
+    sim.world.set_broker(1, Broker { can_skip_history: false, ..sim.world.brokers[&1].clone() });
+    sim.grow(1);
+    assert_eq!(peak(&mut sim).to_one_broker, 8);
 }
 
 #[test]

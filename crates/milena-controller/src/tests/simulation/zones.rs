@@ -4,6 +4,7 @@ use milena_crds::names;
 
 use super::cluster::{GIB, Simulation};
 use super::{annotate, replicas};
+use crate::Broker;
 
 fn cluster(brokers: i32, zones: &'static str) -> Simulation {
     println!("{brokers} brokers in {zones}");
@@ -47,11 +48,39 @@ fn zone_that_returns_from_a_drain_gets_every_partition_back() {
 
 #[test]
 fn spread_is_restored_if_the_brokers_return_one_by_one() {
-    let mut sim = cluster(8, "abc");
-    for leaving in [&[2][..], &[2, 5], &[2], &[]] {
+    let mut sim = cluster(9, "abc");
+    for leaving in [&[2][..], &[2, 5, 8], &[5, 8]] {
         drain(&mut sim, leaving);
     }
+    assert!((30..55).contains(&hosted(&sim, 2)), "{} of 100 partitions", hosted(&sim, 2));
+    drain(&mut sim, &[8]);
+    assert!(hosted(&sim, 2) + hosted(&sim, 5) < 100);
+    drain(&mut sim, &[]);
     sim.assert_spread();
+}
+
+#[test]
+fn broker_that_returns_in_another_zone_gets_only_its_share() {
+    let mut sim = cluster(6, "ab");
+    drain(&mut sim, &[5]);
+    sim.world.set_broker(5, Broker { rack: Some("c".to_owned()), ..sim.world.brokers[&5].clone() });
+    sim.settle();
+    drain(&mut sim, &[]);
+    assert!((40..60).contains(&hosted(&sim, 5)), "{} of 100 partitions", hosted(&sim, 5));
+    assert!(sim.world.cluster.as_ref().unwrap().returning.is_empty());
+}
+
+#[test]
+fn spread_is_restored_if_a_few_partitions_lacked_the_zone() {
+    let mut sim = cluster(5, "abc");
+    sim.world.kill(2);
+    sim.create("during", 1, 3, GIB);
+    sim.settle();
+    assert!(!replicas(&sim.world, "during")[0].contains(&2));
+    sim.start(2);
+    drain(&mut sim, &[2]);
+    drain(&mut sim, &[]);
+    sim.assert_zones_spread();
 }
 
 #[test]
@@ -64,16 +93,6 @@ fn first_broker_to_start_does_not_receive_its_whole_zone() {
     [5, 8].into_iter().for_each(|id| sim.start(id));
     sim.settle();
     sim.assert_zones_spread();
-}
-
-#[test]
-fn zone_that_was_removed_and_added_again_gets_every_partition_back() {
-    let mut sim = cluster(6, "aabbcc");
-    for brokers in [4, 6] {
-        sim.change(|cluster| cluster.brokers = brokers);
-        sim.settle();
-    }
-    sim.assert_spread();
 }
 
 #[test]

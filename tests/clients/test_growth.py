@@ -77,7 +77,7 @@ def test_operator_adds_replicas_after_a_rolling_restart_and_scales_back(tmp_path
 
         addresses.pop()
         cluster.change("kc/demo", brokers=2, listeners=listeners)
-        names, count = cluster.wait_for_advice("kc/demo", r"topics: (.+)\. Lower spec.replicas \D+(\d+)").groups()
+        count, names = cluster.wait_for_advice("kc/demo", r"to (\d+) brokers: .* lose replicas: (.+?)\. ").groups()
         for name in names.split(", "):
             cluster.change(f"kt/{name}", replicas=int(count))
         wait.until(lambda: cluster.get("sts/demo")["spec"]["replicas"] == 2, "the scale-down", every=0.5)

@@ -218,7 +218,7 @@ def test_add_brokers_and_revert_pools(cluster, name):
     cluster.change("kc/demo", pools=pools)
     cluster.wait_for_reason("kc/demo", "ScaleDownBlocked", present=False)
     cluster.change("kc/demo", pools=None)
-    for topic in cluster.wait_for_advice("kc/demo", r"topics: (.+)\. Lower spec.replicas")[1].split(", "):
+    for topic in cluster.wait_for_advice("kc/demo", r"spec.replicas above 3: (.+)\. Lower it")[1].split(", "):
         cluster.change(f"kt/{topic}", replicas=3)
     wait.until(lambda: "demo-more" not in cluster.kubectl("get", "sts"), "the drained pool", every=0.5)
     cluster.stop("demo-more-3")

@@ -1,9 +1,11 @@
 """A confirmed scale-down lowers topics once, and drained brokers do not hold up a node drain."""
 
 import json
+import os
 import threading
 import types
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 import pytest
 
@@ -81,8 +83,8 @@ def test_one_annotation_lowers_topics_once(cluster):
         writes = pool.submit(produce_until, cluster, stop)
         try:
             scale(cluster, 1)
-            cluster.run_advice(cluster.wait_for_advice("kc/demo", rf"3 topics name no .*{CONFIRM}=1 .*")[0])
-            cluster.wait_for_advice("kc/demo", r"topics: orders\. Lower spec.replicas")
+            cluster.run_advice(cluster.wait_for_advice("kc/demo", rf"3 topics would lose .*{CONFIRM}=1 .*")[0])
+            cluster.wait_for_advice("kc/demo", r"1 topic sets spec.replicas above 1: orders\. Lower it")
             wait_for_factor(cluster, 3)
             cluster.kubectl("delete", "kt/orders")
             until(lambda: cluster.get("sts/demo")["spec"]["replicas"] == 1, "the scale-down")
@@ -110,10 +112,61 @@ def test_one_annotation_lowers_topics_once(cluster):
     wait_for_factor(cluster, 2)
     cluster.run_operator()
     scale(cluster, 1)
-    advice = cluster.wait_for_advice("kc/demo", rf"3 topics name no .*{CONFIRM}=1#2 .*")[0]
+    advice = cluster.wait_for_advice("kc/demo", rf"3 topics would lose .*{CONFIRM}=1#2 .*")[0]
     wait_for_factor(cluster, 2)
     cluster.run_advice(advice)
     wait_for_factor(cluster, 1)
+
+
+def test_missing_topic_refuses_a_confirmed_scale_down(cluster):
+    cluster.milena("topics", "create", "plain")
+    wait_for_factor(cluster, 3)
+    cluster.wait_for_reason("kt/orders", "Ready")
+    topic_id = cluster.get("kt/orders")["status"]["topicId"]
+    cluster.stop("operator")
+    cluster.kubectl("delete", "kt/orders")
+    cluster.run_operator()
+    cluster.kubectl("annotate", "kc/demo", f"{CONFIRM}=1")
+    scale(cluster, 1)
+    drop = cluster.wait_for_advice("kc/demo", rf"no KafkaTopic: {topic_id}\. .* (\S+/drop-topics)")[1]
+    assert len(Topics(address(cluster)).layout()["plain"][0]["ReplicaNodes"]) == 3
+    cluster.kubectl("annotate", "kc/demo", f"{drop}={topic_id}")
+    until(lambda: cluster.get("sts/demo")["spec"]["replicas"] == 1, "the scale-down")
+
+
+def wait_for_budget(cluster, limit):
+    until(lambda: limit in cluster.get("pdb/demo")["spec"], f"{limit} in the disruption budget")
+
+
+def share_budget(cluster, limit):
+    """Makes another field manager a co-owner of a limit, as the restore of a backup does."""
+    wait_for_budget(cluster, limit)
+    budget = cluster.get("pdb/demo")
+    budget.update(metadata={"name": "demo"}, spec={limit: budget["spec"][limit]}, status=None)
+    file = cluster.plane.root / "budget.json"
+    file.write_text(json.dumps(budget))
+    cluster.kubectl("apply", "--server-side", "--force-conflicts", "--field-manager=backup", "-f", file)
+
+
+def test_budget_switches_limits_that_another_manager_owns(cluster):
+    cluster.change("kt/orders", replicas=1)
+    share_budget(cluster, "maxUnavailable")
+    cluster.kubectl("annotate", "kc/demo", "milena.dev/empty-brokers=2")
+    share_budget(cluster, "minAvailable")
+    cluster.kubectl("annotate", "kc/demo", "milena.dev/empty-brokers-")
+    wait_for_budget(cluster, "maxUnavailable")
+
+
+@pytest.mark.upgrade
+def test_rollback_with_a_drained_broker_restores_the_budget(cluster, monkeypatch):
+    cluster.change("kt/orders", replicas=1)
+    share_budget(cluster, "maxUnavailable")
+    cluster.kubectl("annotate", "kc/demo", "milena.dev/empty-brokers=2")
+    wait_for_budget(cluster, "minAvailable")
+    monkeypatch.setattr(operated, "OPERATOR", Path(os.environ["MILENA_RELEASED_BIN"]) / "milena-operator")
+    cluster.run_operator()
+    wait_for_budget(cluster, "maxUnavailable")
+    assert "matchExpressions" not in cluster.get("pdb/demo")["spec"]["selector"]
 
 
 def evict(cluster, pod, query=""):

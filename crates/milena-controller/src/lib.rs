@@ -81,5 +81,5 @@ pub use load_balancing::{BalanceStatus, MOVE_REASONS};
 pub use milena_cluster_protocol::log_ends;
 pub use plan::{ChunkWrite, Event, HandledAnnotation, PartitionRun, Plan, StatusWrite, Summary};
 pub use reassignments::RebalanceStatus;
-pub use scale_down::ScaleDownBlockers;
+pub use scale_down::BlockingTopics;
 pub use topic_edits::TopicEdit;

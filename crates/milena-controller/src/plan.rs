@@ -32,15 +32,13 @@ use crate::{
     load_balancing::BalanceStatus,
     reassignments::{RebalanceStatus, describe_missing_space},
     recovery::Recovery,
+    scale_down::BlockingTopics,
     topic_edits::TopicEdit,
     writes::Writes,
 };
 
 /// How long the data of a topic is kept after its KafkaTopic went missing without an observed deletion.
 pub(crate) const MISSING_TOPIC_RETENTION: SignedDuration = SignedDuration::from_hours(24);
-
-/// Maximum number of topics that the status lists as blocking a drain.
-const MAX_BLOCKING_TOPICS: usize = 10;
 
 /// The writes that the controller has decided on. KafkaPartitions objects have priority; statuses do not
 /// depend on them and may be written concurrently.
@@ -169,17 +167,10 @@ pub struct Summary {
     pub moved: usize,
     /// Number of replicas left on each broker that is being drained but will keep running, by broker id.
     pub draining: BTreeMap<i32, usize>,
-    /// Number of brokers that should host partitions.
-    pub staying: usize,
     /// While brokers are being drained: the brokers that should receive their replicas but are down.
     pub unavailable_receivers: BTreeSet<i32>,
-    /// Topics that block draining because they have more replicas than there are remaining brokers.
-    pub too_wide_topics: Vec<String>,
-    /// Number of such topics that a confirmation of the scale-down would lower.
-    pub unconfirmed_topics: usize,
-    /// Topics that keep a broker from being drained, because their reconciliation is paused
-    /// (`milena.dev/paused`).
-    pub paused_topics: Vec<String>,
+    /// Topics that keep brokers from being drained.
+    pub blocking_topics: BlockingTopics,
     /// Brokers that have received their share of partitions after joining the cluster. The caller must save
     /// them in the KafkaCluster's status.
     pub settled: BTreeSet<i32>,
@@ -286,11 +277,6 @@ impl Controller {
         let reassignments = &self.planner.placer.reassignments;
         let missing = self.planner.orphans.iter().filter_map(|(id, since)| Some((id, since.as_ref()?)));
         let leaving = self.inputs.cluster.iter().flat_map(|cluster| &cluster.leaving);
-        let names = |topics: &BTreeSet<Uuid>| {
-            let names: BTreeSet<&String> =
-                topics.iter().filter_map(|id| self.inputs.ids.get(id)).flatten().collect();
-            names.into_iter().take(MAX_BLOCKING_TOPICS).cloned().collect()
-        };
         Summary {
             topics: self.inputs.topics.len(),
             partitions: totals.partitions,
@@ -300,11 +286,8 @@ impl Controller {
             to_move: self.to_move(),
             moved: reassignments.moved,
             draining: leaving.map(|id| (*id, self.inputs.chunks.in_use(*id))).collect(),
-            staying: self.inputs.cluster.as_ref().map_or(0, |cluster| cluster.eligible_brokers().count()),
             unavailable_receivers: reassignments.unavailable_receivers(),
-            too_wide_topics: names(&reassignments.blockers.too_wide),
-            unconfirmed_topics: self.count_unconfirmed_topics(),
-            paused_topics: names(&reassignments.blockers.paused),
+            blocking_topics: self.drain_blockers(),
             settled: reassignments.settled.clone(),
             returning: reassignments.returning.clone(),
             deleted: self.inputs.chunks.deleted().len(),

@@ -1,8 +1,8 @@
 //! Scale-downs to fewer brokers than topics have replicas.
 //!
-//! Such a scale-down is refused, unless the user confirms it and the topics name no replication factor. The drain
-//! then drops the surplus replicas in ordinary reassignments (safety rule 14). Nothing records the lower factor, so
-//! the topics rise again when the cluster grows.
+//! Such a scale-down is refused. A confirmation lets it lower the internal topics and the topics without
+//! `spec.replicas`: the drain drops their surplus replicas in ordinary reassignments (safety rule 14). Nothing records
+//! the lower factor, so the topics rise to the default again when the cluster grows.
 
 use std::collections::BTreeSet;
 
@@ -15,16 +15,21 @@ use crate::cluster::Cluster;
 use crate::cluster_view::ClusterView;
 use crate::controller::Controller;
 
-/// The KafkaTopics that keep brokers from being removed.
+/// The topics that keep brokers from being drained or removed, by remedy. All but the paused topics have more
+/// replicas than brokers remain.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ScaleDownBlockers {
+pub struct BlockingTopics {
     /// Number of brokers that would hold partitions.
     pub staying: usize,
-    /// Topics that have more replicas than that, and that only an edit can lower.
-    pub too_wide: BTreeSet<String>,
-    /// Topics that have more replicas than that, and that a confirmation would lower.
+    /// KafkaTopics that a confirmation would lower.
     pub unconfirmed: BTreeSet<String>,
-    /// Paused topics.
+    /// KafkaTopics that a confirmation does not lower, because their `spec.replicas` is too high.
+    pub explicit: BTreeSet<String>,
+    /// Other KafkaTopics that are too wide, such as all those in a drain that cannot be confirmed.
+    pub too_wide: BTreeSet<String>,
+    /// IDs of topics whose KafkaTopic is missing.
+    pub missing: BTreeSet<String>,
+    /// Paused KafkaTopics.
     pub paused: BTreeSet<String>,
 }
 
@@ -35,13 +40,17 @@ impl Cluster {
         (confirmed == self.size()).then_some(confirmed)
     }
 
-    /// Returns whether a confirmation applies to a topic. Brokers set `spec.replicas` of the internal topics, so it
-    /// is no user's choice there. While a remaining broker is drained, the confirmed number would still be too high.
+    /// Returns whether a confirmation can have an effect. It cannot while `milena.dev/empty-brokers` names a broker
+    /// that stays in the cluster, because then fewer brokers hold replicas than the user has confirmed.
+    fn accepts_confirmation(&self) -> bool {
+        self.size() > 0 && !self.leaving.iter().any(|id| self.wants(*id))
+    }
+
+    /// Returns whether a confirmation may lower a topic. It may lower topics without `spec.replicas`. It may also
+    /// lower internal topics, because brokers set their `spec.replicas` when they create them.
     fn may_lower(&self, object: &KafkaTopic) -> bool {
         let is_internal = internal_replication_factor_key(object.topic_name()).is_some();
-        (object.spec.replicas.is_none() || is_internal)
-            && self.size() > 0
-            && !self.leaving.iter().any(|id| self.wants(*id))
+        self.accepts_confirmation() && (object.spec.replicas.is_none() || is_internal)
     }
 
     /// Returns the replica count to which the confirmed scale-down lowers a topic.
@@ -62,45 +71,62 @@ impl ClusterView<'_> {
         self.cluster.lowered_replicas(self.owners(topic).next()?)
     }
 
-    /// Returns whether a confirmation would lower a topic, but has not been given.
-    pub(crate) fn awaits_confirmation(&self, topic: Uuid) -> bool {
-        self.cluster.confirmed_size().is_none()
-            && self.owners(topic).next().is_some_and(|object| self.cluster.may_lower(object))
+    /// Sorts the topics that are too wide by their remedy, and looks up the names of all topics.
+    fn blocking_topics(&self, too_wide: &BTreeSet<Uuid>, paused: &BTreeSet<Uuid>) -> BlockingTopics {
+        let names = |topic: &Uuid| self.ids.get(topic).into_iter().flatten().cloned();
+        let mut blocking = BlockingTopics {
+            staying: self.cluster.eligible_brokers().count(),
+            paused: paused.iter().flat_map(names).collect(),
+            ..BlockingTopics::default()
+        };
+        for topic in too_wide {
+            let Some(object) = self.owners(*topic).next() else {
+                blocking.missing.insert(topic.to_string());
+                continue;
+            };
+            let list = if self.cluster.lowered_replicas(object).is_some() {
+                continue;
+            } else if self.cluster.may_lower(object) {
+                &mut blocking.unconfirmed
+            } else if self.cluster.accepts_confirmation() && object.spec.replicas > Some(self.cluster.size())
+            {
+                &mut blocking.explicit
+            } else {
+                &mut blocking.too_wide
+            };
+            list.extend(names(topic));
+        }
+        blocking
     }
 }
 
 impl Controller {
     /// Returns the topics that could not move off the brokers that `requested` lacks.
     #[must_use]
-    pub fn scale_down_blockers(&self, requested: &Cluster) -> ScaleDownBlockers {
+    pub fn scale_down_blockers(&self, requested: &Cluster) -> BlockingTopics {
         let view = self.inputs.view(requested);
         let staying = requested.eligible_brokers().count();
-        let mut blockers = ScaleDownBlockers { staying, ..ScaleDownBlockers::default() };
+        let mut too_wide = BTreeSet::new();
+        let mut paused = BTreeSet::new();
         for (key, state) in self.inputs.chunks.states() {
             let target = state.target();
             if target.iter().all(|id| requested.wants(*id)) {
                 continue;
             }
-            let list = if view.is_paused(key.topic_id) {
-                &mut blockers.paused
-            } else if target.len() <= staying || view.lowered_replicas(key.topic_id).is_some() {
-                continue;
-            } else if view.awaits_confirmation(key.topic_id) {
-                &mut blockers.unconfirmed
-            } else {
-                &mut blockers.too_wide
-            };
-            list.extend(self.inputs.ids.get(&key.topic_id).into_iter().flatten().cloned());
+            if view.is_paused(key.topic_id) {
+                paused.insert(key.topic_id);
+            } else if target.len() > staying {
+                too_wide.insert(key.topic_id);
+            }
         }
-        blockers
+        view.blocking_topics(&too_wide, &paused)
     }
 
-    /// Returns the number of topics that block the running drain, and that a confirmation would lower.
-    pub(crate) fn count_unconfirmed_topics(&self) -> usize {
-        let Some(cluster) = &self.inputs.cluster else { return 0 };
-        let view = self.inputs.view(cluster);
-        let too_wide = &self.planner.placer.reassignments.blockers.too_wide;
-        too_wide.iter().filter(|topic| view.awaits_confirmation(**topic)).count()
+    /// Returns the topics that block the running drain.
+    pub(crate) fn drain_blockers(&self) -> BlockingTopics {
+        let Some(cluster) = &self.inputs.cluster else { return BlockingTopics::default() };
+        let blockers = &self.planner.placer.reassignments.blockers;
+        self.inputs.view(cluster).blocking_topics(&blockers.too_wide, &blockers.paused)
     }
 
     /// Returns the value of the annotation that confirms a scale-down, once no replica is left on a removed broker.

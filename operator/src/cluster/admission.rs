@@ -22,9 +22,6 @@ use crate::context::Context;
 use crate::error::Error;
 use crate::state::{Handle, Summary};
 
-/// Maximum number of topics that a blocked scale-down names for each cause.
-const MAX_NAMED_TOPICS: usize = 10;
-
 /// The last dry run: the generation and the number of owned objects, its time, and its problems.
 pub(crate) type LastDryRun = Option<((Option<i64>, usize), Instant, Vec<Invalid>)>;
 
@@ -183,20 +180,9 @@ fn check_scale_down(
     if !cluster.scale_down_blocked() {
         return Ok(());
     }
-    let blockers = handle.state().controller.scale_down_blockers(&Cluster::from(requested));
-    let summary = Summary {
-        staying: i32::try_from(blockers.staying).unwrap_or(i32::MAX),
-        unconfirmed_topics: blockers.unconfirmed.len(),
-        too_wide_topics: blockers
-            .too_wide
-            .into_iter()
-            .chain(blockers.unconfirmed)
-            .take(MAX_NAMED_TOPICS)
-            .collect(),
-        paused_topics: blockers.paused.into_iter().take(MAX_NAMED_TOPICS).collect(),
-        ..Summary::default()
-    };
-    let Some(why) = drain::blocked_scale_down_reason(requested, &summary) else { return Ok(()) };
+    let blocking_topics = handle.state().controller.scale_down_blockers(&Cluster::from(requested));
+    let summary = Summary { blocking_topics, ..Summary::default() };
+    let Some(why) = drain::blocked_reason(requested, &summary) else { return Ok(()) };
     Err(Invalid { reason: Reason::ScaleDownBlocked, message: status::scale_down_blocked(cluster, &why) })
 }
 

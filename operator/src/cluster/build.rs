@@ -17,6 +17,7 @@ use kube::core::{ApiResource, DynamicObject};
 use milena_controller::Evictable;
 use milena_crds::names;
 use serde::Serialize;
+use serde_json::Value;
 
 use super::listeners::ResolvedListeners;
 use super::pools::Pool;
@@ -83,7 +84,7 @@ pub(crate) fn build(
         config::config_map(cluster).and_then(to_dynamic),
         to_dynamic(network::headless_service(cluster)),
         to_dynamic(network::bootstrap_service(cluster)),
-        to_dynamic(network::disruption_budget(cluster, evictable)),
+        disruption_budget(cluster, evictable),
     ];
     let brokers = cluster
         .pools
@@ -104,6 +105,21 @@ pub(crate) fn build(
         .chain(for_listeners.into_iter().map(Ok))
         .chain(cluster.pools.wanted.iter().map(|pool| with_template(cluster, pool)))
         .collect()
+}
+
+/// Builds the PodDisruptionBudget with its unused limit set to null. The API server rejects a budget with both limits,
+/// and server-side apply keeps an omitted field if another field manager also owns it.
+fn disruption_budget(
+    cluster: &ResolvedCluster,
+    evictable: Evictable,
+) -> Result<DesiredObject, serde_json::Error> {
+    let mut budget = to_dynamic(network::disruption_budget(cluster, evictable))?;
+    if let Some(Value::Object(spec)) = budget.object.data.get_mut("spec") {
+        for limit in ["maxUnavailable", "minAvailable"] {
+            spec.entry(limit).or_insert(Value::Null);
+        }
+    }
+    Ok(budget)
 }
 
 fn with_template(cluster: &ResolvedCluster, pool: &Pool) -> Result<DesiredObject, serde_json::Error> {

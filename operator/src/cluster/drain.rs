@@ -1,7 +1,10 @@
 //! Builds the status messages for draining brokers: progress, obstacles and completion. Does no I/O.
 
+use std::collections::BTreeSet;
+
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::ResourceExt as _;
+use milena_controller::BlockingTopics;
 use milena_crds::names;
 use milena_crds::topic::requests::{HasCompletedRequests as _, plain};
 use milena_crds::v1alpha1::KafkaCluster;
@@ -10,6 +13,9 @@ use milena_reasons::condition_type::BROKERS_EMPTY;
 
 use super::{is_paused, status};
 use crate::state::Summary;
+
+/// Maximum number of topics that a message names for each remedy.
+const MAX_NAMED_TOPICS: usize = 10;
 
 /// Returns the `BrokersEmpty` condition.
 pub(crate) fn condition(cluster: &KafkaCluster, summary: &Summary) -> Option<Condition> {
@@ -50,7 +56,7 @@ fn drain_state(cluster: &KafkaCluster, text: &str, summary: &Summary) -> (&'stat
             ),
         );
     }
-    if let Some(why) = blocked_reason(summary) {
+    if let Some(why) = blocked_reason(cluster, summary) {
         return ("False", Reason::EmptyingBlocked, format!("{left}: {why}"));
     }
     if summary.moving == 0 && !summary.unavailable_receivers.is_empty() {
@@ -89,22 +95,73 @@ pub(crate) fn progress(summary: &Summary) -> String {
     )
 }
 
-/// Returns why a scale-down cannot finish and how to fix that, or None if it can.
-pub(crate) fn blocked_scale_down_reason(cluster: &KafkaCluster, summary: &Summary) -> Option<String> {
-    let why = blocked_reason(summary)?;
-    let topics = match summary.unconfirmed_topics {
-        0 => return Some(why),
-        1 => "1 topic names".to_owned(),
-        count => format!("{count} topics name"),
-    };
-    Some(format!(
-        "{topics} no replication factor and would lose replicas until the cluster grows again. To allow that, run \
-         `{} annotate --overwrite mkc {} {}={} --field-manager=flux-client-side-apply`. Without it, {why}",
-        status::kubectl(cluster),
-        cluster.name_any(),
-        names::CONFIRM_SCALE_DOWN,
-        unused_confirmation(cluster)
-    ))
+/// Returns why partitions cannot be moved off brokers and how to fix that, or None if they can.
+pub(crate) fn blocked_reason(cluster: &KafkaCluster, summary: &Summary) -> Option<String> {
+    let BlockingTopics { staying, unconfirmed, explicit, too_wide, missing, paused } =
+        &summary.blocking_topics;
+    let mut all = Vec::new();
+    if !unconfirmed.is_empty() {
+        all.push(format!(
+            "{} would lose replicas: {}. To allow that for internal topics and topics without spec.replicas, run \
+             `{} annotate --overwrite mkc {} {}={} --field-manager=flux-client-side-apply`",
+            count_topics(unconfirmed),
+            list_topics(unconfirmed),
+            status::kubectl(cluster),
+            cluster.name_any(),
+            names::CONFIRM_SCALE_DOWN,
+            unused_confirmation(cluster)
+        ));
+    }
+    if !explicit.is_empty() {
+        all.push(format!(
+            "{} {} spec.replicas above {staying}: {}. Lower it to {staying}, or add brokers",
+            count_topics(explicit),
+            if explicit.len() == 1 { "sets" } else { "set" },
+            list_topics(explicit)
+        ));
+    }
+    if !too_wide.is_empty() {
+        all.push(format!(
+            "the {staying} remaining brokers are too few for the replication factor of these topics: {}. Lower \
+             spec.replicas of these KafkaTopics to {staying}, setting it if it is omitted, or add brokers",
+            list_topics(too_wide)
+        ));
+    }
+    if !missing.is_empty() {
+        all.push(format!(
+            "the topics with these IDs have too many replicas, and no KafkaTopic: {}. To keep a topic, create a \
+             KafkaTopic with its ID in the annotation {}. To delete its records, add its ID to the KafkaCluster's \
+             annotation {}",
+            list_topics(missing),
+            names::TOPIC_ID,
+            names::DROP_TOPICS
+        ));
+    }
+    if !paused.is_empty() {
+        all.push(format!(
+            "these topics are paused: {}. Remove the annotation {} from them",
+            list_topics(paused),
+            names::PAUSED
+        ));
+    }
+    all.extend(summary.drain_shortfall.clone());
+    (!all.is_empty()).then(|| all.join("; "))
+}
+
+fn count_topics(topics: &BTreeSet<String>) -> String {
+    match topics.len() {
+        1 => "1 topic".to_owned(),
+        count => format!("{count} topics"),
+    }
+}
+
+/// Names the first topics, and counts the others.
+fn list_topics(topics: &BTreeSet<String>) -> String {
+    let mut named: Vec<String> = topics.iter().take(MAX_NAMED_TOPICS).cloned().collect();
+    if let omitted @ 1.. = topics.len().saturating_sub(MAX_NAMED_TOPICS) {
+        named.push(format!("and {omitted} more"));
+    }
+    named.join(", ")
 }
 
 /// Returns a value that confirms a scale-down to the cluster's broker count, and that has not been carried out.
@@ -115,29 +172,6 @@ fn unused_confirmation(cluster: &KafkaCluster) -> String {
         .chain((2..u32::MAX).map(|number| format!("{brokers}#{number}")))
         .find(|value| completed.is_none_or(|completed| !completed.contains(value)))
         .unwrap_or_default()
-}
-
-/// Returns why partitions cannot be moved off brokers and how to fix that, or None if they can.
-fn blocked_reason(summary: &Summary) -> Option<String> {
-    let mut all = Vec::new();
-    if !summary.too_wide_topics.is_empty() {
-        all.push(format!(
-            "the {} remaining brokers are too few for the replication factor of these topics: {}. Lower \
-             spec.replicas of these KafkaTopics to {}, setting it if it is omitted, or add brokers",
-            summary.staying,
-            summary.too_wide_topics.join(", "),
-            summary.staying
-        ));
-    }
-    if !summary.paused_topics.is_empty() {
-        all.push(format!(
-            "these topics are paused: {}. Remove the annotation {} from them",
-            summary.paused_topics.join(", "),
-            names::PAUSED
-        ));
-    }
-    all.extend(summary.drain_shortfall.clone());
-    (!all.is_empty()).then(|| all.join("; "))
 }
 
 #[cfg(test)]
@@ -164,14 +198,8 @@ mod tests {
     #[test]
     fn reports_progress_and_completion() {
         assert_eq!(condition(&cluster(None), &Summary::default()), None);
-        let busy = Summary {
-            draining: [(1, 5)].into(),
-            moving: 2,
-            to_move: 3,
-            moved: 4,
-            staying: 2,
-            ..Summary::default()
-        };
+        let busy =
+            Summary { draining: [(1, 5)].into(), moving: 2, to_move: 3, moved: 4, ..Summary::default() };
         let (status, reason, message) = reported("1", &busy);
         assert_eq!((status.as_str(), reason.as_str()), ("False", "Emptying"));
         assert!(message.contains("broker 1 has 5 replicas") && message.contains("4 partitions have moved"));
@@ -180,9 +208,33 @@ mod tests {
     }
 
     #[test]
+    fn each_remedy_names_only_its_own_topics() {
+        let blocking_topics = BlockingTopics {
+            staying: 1,
+            unconfirmed: ["a".to_owned(), "b".to_owned()].into(),
+            explicit: (10..21).map(|number| format!("x{number}")).collect(),
+            missing: ["some-id".to_owned()].into(),
+            ..BlockingTopics::default()
+        };
+        let message =
+            blocked_reason(&cluster(None), &Summary { blocking_topics, ..Summary::default() }).unwrap();
+        let parts: Vec<&str> = message.split("; ").collect();
+        assert_eq!(parts.len(), 3, "{message}");
+        assert!(parts[0].starts_with("2 topics would lose replicas: a, b. "), "{message}");
+        assert!(parts[0].contains(names::CONFIRM_SCALE_DOWN), "{message}");
+        assert!(parts[1].starts_with("11 topics set spec.replicas above 1: x10, x11, "), "{message}");
+        assert!(parts[1].ends_with("x19, and 1 more. Lower it to 1, or add brokers"), "{message}");
+        for text in ["some-id", names::TOPIC_ID, names::DROP_TOPICS] {
+            assert!(parts[2].contains(text), "{message}");
+        }
+    }
+
+    #[test]
     fn reports_obstacles_with_remedies() {
-        let has = Summary { draining: [(1, 2)].into(), to_move: 2, staying: 2, ..Summary::default() };
-        let wide = Summary { too_wide_topics: vec!["wide".to_owned()], ..has.clone() };
+        let has = Summary { draining: [(1, 2)].into(), to_move: 2, ..Summary::default() };
+        let mut wide = has.clone();
+        wide.blocking_topics.staying = 2;
+        wide.blocking_topics.too_wide.insert("wide".to_owned());
         let (_, reason, message) = reported("1", &wide);
         assert_eq!(reason, "EmptyingBlocked");
         assert!(
@@ -191,7 +243,8 @@ mod tests {
         );
         let full = Summary { drain_shortfall: Some("no space".to_owned()), ..has.clone() };
         assert_eq!(reported("1", &full).2, "broker 1 has 2 replicas: no space");
-        let paused = Summary { paused_topics: vec!["still".to_owned()], ..has.clone() };
+        let mut paused = has.clone();
+        paused.blocking_topics.paused.insert("still".to_owned());
         assert!(reported("1", &paused).2.contains("still. Remove the annotation milena.dev/paused from"));
         let (_, reason, message) = reported("1", &Summary { unavailable_receivers: [0].into(), ..has });
         assert_eq!(reason, "WaitingForBrokers");

@@ -246,7 +246,7 @@ fn readiness(
         return no(problem.reason, problem.message);
     }
     if let Some(blocked) = findings.built.as_ref().filter(|built| built.scale_down_blocked()) {
-        return match drain::blocked_scale_down_reason(cluster, summary) {
+        return match drain::blocked_reason(cluster, summary) {
             None => soon(Reason::ScalingDown, scaling_down(blocked, summary)),
             Some(why) => no(Reason::ScaleDownBlocked, scale_down_blocked(blocked, &why)),
         };

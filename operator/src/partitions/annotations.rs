@@ -200,8 +200,8 @@ impl CompletedRequest {
 
     /// Describes a confirmed scale-down after all replicas have left the removed brokers.
     fn scale_down(value: &str) -> Self {
-        let message = "All replicas are on the remaining brokers. Topics that name no replication factor gain replicas \
-             again when the cluster grows";
+        let message = "All replicas are on the remaining brokers. When the cluster grows, internal topics and topics \
+             without spec.replicas gain replicas again, up to their default replication factor";
         Self {
             annotation: names::CONFIRM_SCALE_DOWN,
             value: value.to_owned(),

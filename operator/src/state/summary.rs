@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use milena_cluster_protocol::disk_health::DiskFault;
 use milena_cluster_protocol::lease::ClusterStop;
-use milena_controller::{BalanceStatus, Evictable, RebalanceStatus};
+use milena_controller::{BalanceStatus, BlockingTopics, Evictable, RebalanceStatus};
 use milena_crds::{cluster::MissingTopic, restore::DeclaredRestore, rollback::RollbackReport};
 
 use super::State;
@@ -49,19 +49,12 @@ pub(crate) struct Summary {
     pub bytes: i64,
     /// Partitions that have moved since the reassignments started.
     pub moved: i32,
-    /// Number of brokers that should hold partitions, which excludes brokers that are being drained or
-    /// removed.
-    pub staying: i32,
     /// Number of replicas on each broker that is being drained but keeps running.
     pub draining: BTreeMap<i32, i32>,
     /// Brokers that should receive replicas from the brokers being drained, but are down.
     pub unavailable_receivers: BTreeSet<i32>,
-    /// Topics that block draining, because they have more replicas than there are remaining brokers.
-    pub too_wide_topics: Vec<String>,
-    /// Number of such topics that a confirmation of the scale-down would lower.
-    pub unconfirmed_topics: usize,
-    /// Paused topics that block the draining of a broker, because the operator does not move their replicas.
-    pub paused_topics: Vec<String>,
+    /// Topics that keep brokers from being drained.
+    pub blocking_topics: BlockingTopics,
     /// An explanation if the remaining brokers lack the space for a drain.
     pub drain_shortfall: Option<String>,
     /// The state of the rebalance that the `milena.dev/rebalance` annotation requests.
@@ -119,12 +112,9 @@ pub(crate) fn summarize(state: &State) -> Summary {
         moved: size(summary.moved),
         settled: summary.settled,
         returning: summary.returning,
-        staying: size(summary.staying),
         draining: summary.draining.into_iter().map(|(id, replicas)| (id, size(replicas))).collect(),
         unavailable_receivers: summary.unavailable_receivers,
-        too_wide_topics: summary.too_wide_topics,
-        unconfirmed_topics: summary.unconfirmed_topics,
-        paused_topics: summary.paused_topics,
+        blocking_topics: summary.blocking_topics,
         drain_shortfall: summary.drain_shortfall,
         rebalance: summary.rebalance,
         evictable: state.controller.evictable_pods(&unready, false),

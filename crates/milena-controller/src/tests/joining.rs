@@ -298,6 +298,6 @@ fn paused_topic_blocks_draining() {
     set_brokers(&mut world, 2, &[1]);
     settle(&mut world);
     let summary = world.controller.summary();
-    assert_eq!((summary.paused_topics, summary.draining[&1]), (vec!["a".to_owned()], 2));
+    assert_eq!((summary.blocking_topics.paused, summary.draining[&1]), (["a".to_owned()].into(), 2));
     assert_eq!(settled(&world), [0, 1], "broker 1 has lost no replicas");
 }

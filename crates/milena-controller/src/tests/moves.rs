@@ -6,7 +6,7 @@ use milena_crds::partition::{Member, PartitionState};
 use milena_reasons::Reason;
 
 use super::World;
-use crate::{Cluster, Liveness};
+use crate::{BlockingTopics, Cluster, Liveness};
 
 /// Simulates the leaders: adds every live replica to the ISR and completes reassignments. Returns whether
 /// anything changed.
@@ -218,12 +218,15 @@ fn topics_with_too_many_replicas_block_scale_down() {
     set_brokers(&mut world, 2, &[]);
     settle(&mut world);
     let summary = world.controller.summary();
-    assert_eq!((summary.too_wide_topics, summary.brokers_in_use.len()), (vec!["wide".to_owned()], 3));
+    assert_eq!(
+        (summary.blocking_topics.explicit, summary.brokers_in_use.len()),
+        (["wide".to_owned()].into(), 3)
+    );
     assert!(replicas(&world, "narrow").iter().all(|replicas| replicas != &[2]));
     world.change("wide", |topic| topic.spec.replicas = Some(2));
     settle(&mut world);
     let summary = world.controller.summary();
-    assert_eq!((summary.too_wide_topics, summary.brokers_in_use.len()), (vec![], 2));
+    assert_eq!((summary.blocking_topics.explicit.len(), summary.brokers_in_use.len()), (0, 2));
 }
 
 #[test]
@@ -235,7 +238,8 @@ fn temporarily_down_broker_does_not_mark_topics_as_blocking() {
     set_brokers(&mut world, 2, &[]);
     settle(&mut world);
     let summary = world.controller.summary();
-    assert_eq!((summary.too_wide_topics, summary.brokers_in_use.len()), (vec![], 3));
+    assert_eq!(summary.blocking_topics, BlockingTopics { staying: 2, ..BlockingTopics::default() });
+    assert_eq!(summary.brokers_in_use.len(), 3);
     assert!(summary.to_move > 0);
     world.start(0, true);
     settle(&mut world);

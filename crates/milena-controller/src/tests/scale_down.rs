@@ -1,4 +1,4 @@
-//! A confirmed scale-down lowers the topics that name no replication factor.
+//! A confirmed scale-down lowers the internal topics and the topics without `spec.replicas`.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +9,7 @@ use super::World;
 use super::copies::{change, configure, create, factor, finish, min_in_sync, scale};
 use super::moves::{lead, settle};
 use super::paused::annotate;
-use crate::{Cluster, ScaleDownBlockers};
+use crate::{BlockingTopics, Cluster, Removal};
 
 const OFFSETS: &str = "__consumer_offsets";
 const TRANSACTIONS: &str = "__transaction_state";
@@ -30,7 +30,7 @@ fn confirm(world: &mut World, value: Option<&str>) {
     change(world, |cluster| cluster.scale_down_confirmation = value.map(str::to_owned));
 }
 
-fn blockers(world: &World, brokers: i32) -> ScaleDownBlockers {
+fn blockers(world: &World, brokers: i32) -> BlockingTopics {
     world.controller.scale_down_blockers(&Cluster { brokers, ..world.cluster.clone().unwrap() })
 }
 
@@ -51,7 +51,7 @@ fn topics_fall_with_the_cluster_and_rise_again() {
         assert_eq!(factors(&world), [3; 3], "the annotation alone lowers nothing");
         assert_eq!(world.controller.completed_scale_down(), None);
         let staying = usize::try_from(to).unwrap();
-        assert_eq!(blockers(&world, to), ScaleDownBlockers { staying, ..ScaleDownBlockers::default() });
+        assert_eq!(blockers(&world, to), BlockingTopics { staying, ..BlockingTopics::default() });
 
         let spec = world.topics["a"].spec.clone();
         scale(&mut world, to);
@@ -85,7 +85,10 @@ fn only_the_target_count_confirms() {
         assert_eq!(blockers(&world, 0).too_wide.len(), 3, "{value:?}");
         scale(&mut world, 1);
         finish(&mut world);
-        assert_eq!((factors(&world), world.controller.summary().unconfirmed_topics), ([3; 3], 3));
+        assert_eq!(
+            (factors(&world), world.controller.summary().blocking_topics.unconfirmed.len()),
+            ([3; 3], 3)
+        );
     }
 }
 
@@ -97,11 +100,57 @@ fn explicit_and_paused_topics_keep_their_replicas() {
     settle(&mut world);
     confirm(&mut world, Some("1"));
     let found = blockers(&world, 1);
-    assert_eq!((found.too_wide, found.paused), (["explicit".to_owned()].into(), ["a".to_owned()].into()));
+    assert_eq!((found.explicit, found.paused), (["explicit".to_owned()].into(), ["a".to_owned()].into()));
     scale(&mut world, 1);
     finish(&mut world);
     assert_eq!((factors(&world), factor(&world, "explicit")), ([3, 1, 1], 3));
     assert_eq!(world.controller.completed_scale_down(), None);
+}
+
+#[test]
+fn request_and_running_drain_name_each_topic_under_one_remedy() {
+    let mut world = with_topics(3);
+    create(&mut world, "explicit", 2, Some(3));
+    create(&mut world, "gone", 2, None);
+    settle(&mut world);
+    let expected = BlockingTopics {
+        staying: 1,
+        unconfirmed: TOPICS.map(str::to_owned).into(),
+        explicit: ["explicit".to_owned()].into(),
+        missing: [world.id("gone").to_string()].into(),
+        ..BlockingTopics::default()
+    };
+    world.delete("gone", Removal::FoundMissing);
+    settle(&mut world);
+    assert_eq!(blockers(&world, 1), expected);
+    scale(&mut world, 1);
+    finish(&mut world);
+    assert_eq!(world.controller.summary().blocking_topics, expected);
+}
+
+#[test]
+fn missing_topic_blocks_until_it_is_adopted_or_dropped() {
+    for is_adopted in [true, false] {
+        let mut world = with_topics(3);
+        let id = world.id("a");
+        let object = world.topics["a"].clone();
+        world.delete("a", Removal::FoundMissing);
+        confirm(&mut world, Some("1"));
+        assert_eq!(blockers(&world, 1).missing, [id.to_string()].into());
+        scale(&mut world, 1);
+        finish(&mut world);
+        assert_eq!(world.controller.summary().blocking_topics.missing, [id.to_string()].into());
+
+        if is_adopted {
+            world.topics.insert("a".to_owned(), object);
+            world.change("a", |_| {});
+        } else {
+            change(&mut world, |cluster| cluster.drop = [id].into());
+        }
+        finish(&mut world);
+        assert_eq!(world.controller.completed_scale_down(), Some("1"), "adopted: {is_adopted}");
+        assert_eq!(world.controller.summary().blocking_topics.missing, BTreeSet::new());
+    }
 }
 
 #[test]
@@ -112,7 +161,10 @@ fn drain_of_a_remaining_broker_lowers_nothing() {
         change(&mut world, |cluster| cluster.leaving = [1].into());
         scale(&mut world, brokers);
         finish(&mut world);
-        assert_eq!((factors(&world), world.controller.summary().unconfirmed_topics), ([3; 3], 0));
+        assert_eq!(
+            (factors(&world), world.controller.summary().blocking_topics.unconfirmed.len()),
+            ([3; 3], 0)
+        );
     }
 }
 

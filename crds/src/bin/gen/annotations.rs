@@ -24,7 +24,7 @@ const ANNOTATIONS: &[(&str, &[Row])] = &[
     ]),
     ("KafkaCluster", &[
         (names::EMPTY_BROKERS, "Broker IDs: `1,2`", "Moves all partitions off the brokers"),
-        (names::CONFIRM_SCALE_DOWN, "The target number of brokers", "Lets one [scale-down](../guides/scaling.md#remove-brokers) lower the topics that name no replication factor"),
+        (names::CONFIRM_SCALE_DOWN, "The target number of brokers", "Lets one [scale-down](../guides/scaling.md#fewer-brokers-than-replicas) lower the internal topics and the topics without `spec.replicas`"),
         (names::REBALANCE, "`preview` or `start`", "[Spreads topics and leaders evenly](../guides/balancing.md#rebalance-on-request)"),
         (names::REPLACE_BROKERS, "Broker IDs", "Gives the brokers [empty volumes](../guides/storage.md#replace-a-volume)"),
         (names::HIBERNATE_LOCAL_VOLUMES, "`true`", "Confirms [hibernation with local volumes](../guides/hibernation.md#local-volumes)"),

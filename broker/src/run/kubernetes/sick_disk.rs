@@ -8,6 +8,7 @@ mod measurements;
 
 use std::{
     io,
+    pin::pin,
     sync::{Arc, Weak},
     thread,
     time::{Duration, Instant},
@@ -19,7 +20,11 @@ use milena_control_kubernetes::Kubernetes;
 use milena_node::node::Node;
 use milena_storage::{LogDir, ProgressSampler};
 use parking_lot::Mutex;
-use tokio::{runtime::Handle, task::JoinHandle, time::sleep};
+use tokio::{
+    runtime::Handle,
+    task::JoinHandle,
+    time::{sleep, timeout},
+};
 use tracing::{info, warn};
 
 use measurements::{RecentBytes, VolumeHistory, combine};
@@ -109,9 +114,13 @@ async fn wait_until_stale(node: Arc<Node>, kubernetes: Arc<Kubernetes>) {
 
 /// Tries to get current metadata. Returns whether that fails while an image waits to be saved or applied.
 async fn is_blocked_by_volume(node: &Node, save_time: impl Fn() -> Duration) -> bool {
-    let begun = tokio::time::Instant::now();
+    let mut caught_up = pin!(node.catch_up(Scope::Topics));
+    if timeout(MAX_STALL, &mut caught_up).await.is_ok() {
+        return false;
+    }
+    // This includes the image that the attempt has fetched, which gets the rest of the attempt to be applied.
     let published = node.control.image().borrow().sequence;
-    if node.catch_up(Scope::Topics).await.is_ok() || begun.elapsed() < MAX_STALL {
+    if caught_up.await.is_ok() {
         return false;
     }
     let applied = &node.view().image;
@@ -242,6 +251,7 @@ impl Reporter {
 
 #[cfg(test)]
 mod tests {
+    use milena_cluster_protocol::KeyPair;
     use milena_replicas::View;
 
     use super::*;
@@ -263,5 +273,20 @@ mod tests {
         without_logs.incomplete_since = Some(image.sequence);
         broker.peers.set_view(View { image: Arc::new(without_logs), ..View::default() });
         assert!(is_blocked_by_volume(node, || Duration::ZERO).await);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn image_that_arrives_during_the_check_counts() {
+        let folder = tempfile::tempdir().unwrap();
+        let cluster = testing::cluster(folder.path());
+        let broker = testing::broker_of(&cluster, 0, folder.path(), &KeyPair::generate().unwrap());
+        let image = broker.node.control.image().borrow().clone();
+        broker.peers.set_view(View { image, ..View::default() });
+        let publish = async {
+            sleep(MAX_STALL / 2).await;
+            cluster.decide().unwrap();
+        };
+        let (is_blocked, ()) = tokio::join!(is_blocked_by_volume(&broker.node, || Duration::ZERO), publish);
+        assert!(is_blocked);
     }
 }

@@ -8,7 +8,7 @@ import time
 import pytest
 
 from harness import control_plane, messages, operated, wait
-from harness.backups import list_restore_points
+from harness.backups import OPEN_SEGMENTS, list_restore_points, next_restore_point
 from harness.buckets import Minio, Proxy, refusal
 from harness.records import numbered
 
@@ -31,20 +31,21 @@ def proxy(server):
 
 @pytest.fixture
 def start(start_broker, proxy, name):
-    def start(prefix="", *arguments):
+    def start(prefix="", *arguments, config=CONFIG):
         arguments = ["--object-storage", proxy.url(name + prefix), *arguments]
-        return start_broker(config=CONFIG, arguments=arguments, env=proxy.env())
+        return start_broker(config=config, arguments=arguments, env=proxy.env())
 
     return start
 
 
 @contextlib.contextmanager
-def held_requests(proxy):
-    """Delays all requests to the bucket until the block ends."""
+def held_requests(proxy, only=lambda _: True):
+    """Delays the requests to the bucket that `only` selects until the block ends."""
     released = threading.Event()
 
     def hold(request, forward):
-        released.wait(wait.PATIENCE)
+        if only(request):
+            released.wait(wait.PATIENCE)
         return forward(request)
 
     proxy.fault = hold
@@ -68,7 +69,9 @@ def test_slow_bucket_delays_the_exit_but_not_the_marker(start, proxy, admin_of, 
         for partition in range(3):
             admin.produce("orders", numbered(500, partition=partition))
         admin.commit("billing", "orders", 0, 400)
-        source.process.send_signal(signal.SIGINT)
+        # Signals that arrive together count once, because wrappers duplicate them.
+        for number in (signal.SIGSTOP, signal.SIGINT, signal.SIGTERM, signal.SIGCONT):
+            source.process.send_signal(number)
         wait.until(lambda: len(list(source.data_dir.rglob(MARKER))) == 3, "the clean shutdown markers")
         assert source.process.poll() is None
     assert source.process.wait(wait.PATIENCE) == 0
@@ -120,7 +123,7 @@ def test_failure_is_reported_and_keeps_the_records(start, proxy, admin_of, name,
         with held_requests(proxy):
             broker.process.send_signal(signal.SIGINT)
             broker.wait_for_output("press Ctrl-C to skip")
-            assert broker.stop(signal.SIGINT) == 1
+            assert broker.stop(signal.SIGTERM) == 1
     else:
         proxy.fault = refusal(503, cause)
         assert broker.stop() == 1
@@ -131,6 +134,50 @@ def test_failure_is_reported_and_keeps_the_records(start, proxy, admin_of, name,
     broker.start()
     assert len(admin.read_all("orders")) == 10
     assert broker.stop() == 0
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("is_tiered", [False, True])
+def test_failure_is_only_a_warning_without_new_tiered_records(start, proxy, admin_of, name, is_tiered):
+    broker = start(config={**OPEN_SEGMENTS, "log.remote.storage.enable": str(is_tiered).lower()})
+    admin = admin_of(broker)
+    admin.produce(admin.create("orders"), numbered(10))
+    next_restore_point(proxy.url(name), proxy.env())
+    proxy.fault = refusal(503, "SlowDown")
+    if not is_tiered:
+        admin.produce("orders", numbered(10))
+    assert broker.stop() == 0
+    assert "no tiered topic has new records" in broker.output()
+
+
+@pytest.mark.long
+def test_reads_are_no_progress_while_writes_hang(start, proxy, admin_of, name):
+    broker = start()
+    admin = admin_of(broker)
+    admin.create("orders")
+    wait_for_restore_point(proxy, name)
+    with held_requests(proxy, lambda request: request.method == "PUT"):
+        admin.produce("orders", numbered(10))
+        assert broker.stop() == 1
+    assert "the uploads have made no progress" in broker.output()
+
+
+@pytest.mark.long
+def test_closed_logs_are_left_alone(start, proxy, admin_of, name):
+    quick = {"log.local.retention.ms": 1, "milena.remote.segment.ms": 100, "log.retention.check.interval.ms": 100}
+    broker = start(config={**CONFIG, **quick})
+    admin = admin_of(broker)
+    admin.create("orders")
+    wait_for_restore_point(proxy, name)
+    with held_requests(proxy):
+        admin.produce("orders", numbered(10))
+        wait.until(lambda: len(broker.segments("orders", 0)) > 1, "a sealed segment")
+        admin.produce("orders", numbered(10))
+        broker.process.terminate()
+        wait.until((broker.data_dir / MARKER).exists, "the clean shutdown marker")
+        proxy.fault = lambda request, forward: time.sleep(0.2) or forward(request)
+    assert broker.process.wait(wait.PATIENCE) == 0
+    assert "retention failed" not in broker.output()
 
 
 @pytest.mark.long

@@ -11,7 +11,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from harness import backups, buckets, cli
+from harness import backups, buckets, cli, wait
 from harness.backups import TIERED, milena, next_restore_point, wait_for_advice, wait_healthy, wait_in_bucket
 from harness.buckets import Azurite, Minio, Proxy, SecureMinio, refusal
 from test_transport import TRANSPORT, Zones, assert_stayed_in_zone
@@ -252,8 +252,8 @@ def test_delete_records_of_missing_objects(stopped, bucket):
     wait_healthy(stopped)
 
 
-@pytest.mark.parametrize("is_gone", [True, False])
-def test_replace_or_give_up_outdated_manifest(stopped, bucket, is_gone):
+@pytest.mark.parametrize("remedy", ["give up", "return", "return late"])
+def test_replace_or_give_up_outdated_manifest(stopped, bucket, remedy):
     [manifest] = bucket.glob("topics/*/0/manifest.json")
     outdated = manifest.read_bytes()
     stopped.start()
@@ -263,11 +263,26 @@ def test_replace_or_give_up_outdated_manifest(stopped, bucket, is_gone):
     (f"{bucket}-copy" / manifest.relative_to(bucket)).write_bytes(outdated)
     restart_at(stopped, f"file://{bucket}-copy")
     advice = wait_for_advice(stopped, "outdated copy of the bucket. If")
-    if is_gone:
+    if remedy == "give up":
         give_up_tiered_records(stopped, advice)
-    else:
-        restart_at(stopped, f"file://{bucket}")
-    assert_recovers(stopped, [] if is_gone else ["first", "last"], end=3)
+        assert_recovers(stopped, [], end=3)
+        return
+    if remedy == "return late":
+        wait.until(lambda: not knows_token(stopped, bucket), "new ownership tokens")
+    stopped.stop()
+    # After some seconds with the copy, the broker has replaced the token that the right bucket has.
+    is_fenced = not knows_token(stopped, bucket)
+    stopped.arguments = [f"--object-storage=file://{bucket}"]
+    stopped.start()
+    if is_fenced:
+        advice = wait_for_advice(stopped, "to take the prefix over")
+        Path(re.search(r"delete file://(\S+) to take", advice)[1]).unlink()
+    assert_recovers(stopped, ["first", "last"], end=3)
+
+
+def knows_token(broker, bucket):
+    nonce = json.loads((bucket / "owner.json").read_text())["token"]["nonce"]
+    return nonce in (broker.data_dir / "object-storage-owner").read_text()
 
 
 def give_up_tiered_records(broker, advice):

@@ -26,14 +26,18 @@ use std::{
     net::SocketAddr,
     path::Path,
     sync::Arc,
+    time::Duration,
 };
 
-use futures::future::LocalBoxFuture;
+use futures::{FutureExt as _, future::LocalBoxFuture};
 use milena_crds::KafkaSchema;
 use milena_net::Listener;
 use milena_node::advertised::Advertised;
 use milena_standalone::{Standalone, manifest::Manifest};
-use tokio::sync::mpsc;
+use tokio::{
+    sync::{Mutex, mpsc},
+    time::{Instant, timeout_at},
+};
 use tracing::{info, warn};
 
 use super::{StopSignals, control, serve_http};
@@ -52,6 +56,9 @@ use listeners::Listeners;
 use manifests::{prepare_objects, read_manifests};
 use ports::SharedPorts;
 
+/// Time within which another signal counts as a duplicate. One Ctrl-C arrives twice if a wrapper forwards it.
+const DUPLICATE_SIGNAL_PERIOD: Duration = Duration::from_millis(250);
+
 /// The reason why a process cannot start or continue. If it cannot bind a port at startup, this is a
 /// [`milena_net::BindError`].
 pub(crate) type ServeError = Box<dyn Error + Send + Sync>;
@@ -68,16 +75,24 @@ pub(crate) struct Serving {
 
 /// Runs until SIGTERM or Ctrl-C.
 pub(crate) async fn run(cli: Cli) -> Result<(), String> {
-    let mut signals = StopSignals::install()?;
+    let requests = Mutex::new(stop_requests(StopSignals::install()?));
+    let next_request = || async { requests.lock().await.recv().await.unwrap_or("shutdown") };
     let on_serving = |serving: Serving| print_line(&serving.banner);
-    let second_interrupt = async {
-        if tokio::signal::ctrl_c().await.is_err() {
-            std::future::pending().await
-        }
-    };
-    serve(cli, &on_serving, Box::pin(signals.wait()), Box::pin(second_interrupt))
+    serve(cli, &on_serving, Box::pin(next_request()), Box::pin(next_request().map(drop)))
         .await
         .map_err(|error| error.to_string())
+}
+
+/// Returns the names of the signals that arrive, without their duplicates.
+fn stop_requests(mut signals: StopSignals) -> mpsc::Receiver<&'static str> {
+    let (sender, requests) = mpsc::channel(1);
+    tokio::spawn(async move {
+        while sender.send(signals.wait().await).await.is_ok() {
+            let deadline = Instant::now() + DUPLICATE_SIGNAL_PERIOD;
+            while timeout_at(deadline, signals.wait()).await.is_ok() {}
+        }
+    });
+    requests
 }
 
 /// Runs until `stop` completes with the reason for stopping. `skip` ends a long wait for the final restore point.

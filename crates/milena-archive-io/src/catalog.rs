@@ -126,7 +126,11 @@ pub(super) async fn write(storage: &Storage, broker: &Archiver) -> Result<Gaps, 
     if let Some((archive, folder)) = storage.archive.get().zip(points.take_missing_packs()) {
         archive.report_missing_object(&folder);
     }
-    taken.map(|_| points.gaps().clone()).map_err(|error| error.to_string())
+    let mut topics = taken.map_err(|error| error.to_string())?.topics;
+    let gaps = points.gaps().clone();
+    topics.retain(|name, topic| topic.tiered && !gaps.topics.contains(name));
+    *storage.saved_ends.lock() = Some(topics.into_values().map(|topic| (topic.id, topic.ends)).collect());
+    Ok(gaps)
 }
 
 fn describe_exceptions(points: &RestorePoints) -> Option<String> {
@@ -310,7 +314,7 @@ impl Cluster for Brokers<'_> {
     }
 }
 
-fn describe(image: &ClusterImage, config: &BrokerConfig) -> Catalog {
+pub(super) fn describe(image: &ClusterImage, config: &BrokerConfig) -> Catalog {
     let settings = config.layers.start.with(&config.layers.all).all().clone();
     let tiering = topic_setting("remote.storage.enable");
     let describe_topic = |topic: &Arc<Topic>| {

@@ -28,6 +28,7 @@ pub mod tiering;
 mod tokens;
 
 use std::{
+    collections::BTreeMap,
     sync::{Arc, OnceLock, atomic::AtomicBool},
     time::Duration,
 };
@@ -54,7 +55,9 @@ pub use claimant::Claimant;
 pub use marks::{answer_restore_point, save_packed};
 pub use metrics::metrics_text;
 pub use milena_archive::catalog::LostRecords;
-pub use shutdown::{attempt_restore_point, is_locked_out, restore_point_writer, take_final_restore_point};
+pub use shutdown::{
+    attempt_restore_point, has_unsaved_records, is_locked_out, restore_point_writer, take_final_restore_point,
+};
 pub use tokens::is_copy_of_bucket_owner;
 
 /// Delays between retries of background work that fails, for example because the bucket is unavailable.
@@ -126,6 +129,8 @@ pub struct Storage {
     restore_point_error: Mutex<Option<String>>,
     /// A description of the topics that the newest restore point excepts, if this broker takes restore points.
     exceptions: Mutex<Option<String>>,
+    /// The end offsets of the complete topics in the last consistent restore point that this process has taken, if any.
+    saved_ends: Mutex<Option<BTreeMap<Uuid, Vec<i64>>>>,
     /// The losses that the restore points list, if this is the broker that takes restore points.
     lost_records: Mutex<Vec<LostRecords>>,
     teardown: Mutex<teardown::TeardownDetector>,
@@ -296,6 +301,7 @@ pub async fn open(
             attempt: Mutex::default(),
             packer: Arc::new(Packer::new(node.id).into()),
             exceptions: Mutex::default(),
+            saved_ends: Mutex::default(),
             packed_at: Mutex::default(),
             lost_records: Mutex::default(),
             teardown: Mutex::default(),

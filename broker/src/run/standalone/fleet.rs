@@ -7,7 +7,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use futures::future::{LocalBoxFuture, join, join_all, select_all};
+use futures::future::{LocalBoxFuture, join_all, select_all};
 use milena_archive_io::{Archiver, restore_point_writer};
 use milena_config::Values;
 use milena_controller::Liveness;
@@ -254,19 +254,23 @@ async fn take_final_restore_point(
     };
     let skipped = async {
         sleep(NOTICE_DELAY).await;
-        // `skip` starts to listen when it is first polled, which must precede the message.
-        let notice = async { info!("waiting for the final restore point; press Ctrl-C to skip it") };
-        join(skip, notice).await;
+        info!("waiting for the final restore point; press Ctrl-C to skip it");
+        skip.await;
     };
     let result = tokio::select! {
         result = take => result,
         () = skipped => Err("it was skipped".to_owned()),
     };
-    if result.is_err() && milena_archive_io::is_locked_out(writer) {
+    let Err(reason) = result else { return Ok(()) };
+    if milena_archive_io::is_locked_out(writer) {
         warn!("stopping without a restore point, because this cluster does not own the bucket prefix");
         return Ok(());
     }
-    result
+    if milena_archive_io::has_unsaved_records(writer, &peers) {
+        return Err(reason);
+    }
+    warn!(reason, "stopping without a new restore point; no tiered topic has new records");
+    Ok(())
 }
 
 async fn stop_broker(running: Running) {

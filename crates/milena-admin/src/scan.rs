@@ -8,9 +8,12 @@ use std::{
 use futures::future::join_all;
 use kafka_protocol::{
     ResponseError,
-    messages::{FetchResponse, fetch_request::FetchPartition},
+    messages::{FetchResponse, ListOffsetsRequest, fetch_request::FetchPartition},
 };
-use milena_protocol::client::{fetch_request, records_from};
+use milena_protocol::client::{
+    EARLIEST_LOCAL, EARLIEST_LOCAL_VERSION, fetch_request, list_offsets_request, offset_at, records_from,
+};
+use tokio::time::{Instant, sleep};
 
 use crate::{Cluster, Error, OffsetSpec, Record, Resource, Result, Topic, reader::fetched};
 
@@ -24,6 +27,10 @@ const SHARED_FETCH_BYTES: i32 = 1 << 20;
 
 /// Bytes to fetch per partition when only single records are needed.
 const PEEK_BYTES: i32 = 32 << 10;
+/// Maximum time to wait for records that a leader downloads from its bucket.
+const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(10);
+/// Interval between fetches during such a download.
+const DOWNLOAD_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// An offset range of a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -155,19 +162,60 @@ impl Cluster {
         partitions: Vec<FetchPartition>,
         committed: bool,
     ) -> Result<FetchResponse> {
-        let entries = partitions.into_iter().map(|partition| (topic, partition));
+        let entries = partitions.iter().map(|partition| (topic, partition.clone()));
         let request = fetch_request(entries, SCAN_FETCH_BYTES).with_isolation_level(i8::from(committed));
+        let mut empty_since = None;
         loop {
             let response = self.ask(leader, &request, SCAN_FETCH_VERSION).await?;
             // A client that is over its quota gets an empty response, which is not the end of the log.
-            match u64::try_from(response.throttle_time_ms) {
-                Ok(ms @ 1..) if response.responses.is_empty() => {
-                    tokio::time::sleep(Duration::from_millis(ms)).await
-                }
-                _ => return Ok(response),
+            if let Ok(ms @ 1..) = u64::try_from(response.throttle_time_ms)
+                && response.responses.is_empty()
+            {
+                sleep(Duration::from_millis(ms)).await;
+                continue;
             }
+            // A leader also responds without records while it waits for its bucket.
+            if !is_empty(&response) || !self.needs_bucket(leader, topic, &partitions).await? {
+                return Ok(response);
+            }
+            if empty_since.get_or_insert_with(Instant::now).elapsed() >= DOWNLOAD_TIMEOUT {
+                let message = Some("the bucket has not returned the records");
+                Error::check(ResponseError::RequestTimedOut.code(), message, || {
+                    Resource::Topic(topic.to_owned())
+                })?;
+            }
+            sleep(DOWNLOAD_POLL_INTERVAL).await;
         }
     }
+
+    /// Returns whether any of the fetch offsets is below the first offset on the leader's disk.
+    async fn needs_bucket(&self, leader: i32, topic: &str, partitions: &[FetchPartition]) -> Result<bool> {
+        let connection = self.broker(leader).await?;
+        if connection.version::<ListOffsetsRequest>(i16::MAX)? < EARLIEST_LOCAL_VERSION {
+            return Ok(false);
+        }
+        let entries = partitions.iter().map(|wanted| (topic, offset_at(wanted.partition, EARLIEST_LOCAL)));
+        let request = list_offsets_request(entries);
+        let response = connection.ask(&request, EARLIEST_LOCAL_VERSION).await?;
+        for start in response.topics.iter().flat_map(|topic| &topic.partitions) {
+            let partition = start.partition_index;
+            Error::check(start.error_code, None, || Resource::Partition(topic.to_owned(), partition))?;
+            if partitions
+                .iter()
+                .any(|wanted| wanted.partition == partition && wanted.fetch_offset < start.offset)
+            {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+}
+
+/// Returns whether a response has neither records nor errors.
+fn is_empty(response: &FetchResponse) -> bool {
+    let mut partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
+    response.error_code == 0
+        && partitions.all(|data| data.error_code == 0 && data.records.as_deref().is_none_or(<[u8]>::is_empty))
 }
 
 /// Passes the records of a fetch response to the callback `see`, and removes their offsets from the unread

@@ -12,9 +12,9 @@ use tokio::{
 };
 
 /// Maximum wait for a download from the bucket.
-const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(10);
 /// Interval between checks whether a download has finished.
-const DOWNLOAD_POLL_INTERVAL: Duration = Duration::from_millis(20);
+pub(super) const DOWNLOAD_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Consecutive batches of a log.
 pub(crate) struct LocalBatches {

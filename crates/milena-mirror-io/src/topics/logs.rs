@@ -3,7 +3,7 @@
 use std::{ops::Range, time::Duration};
 
 use bytes::Bytes;
-use kafka_protocol::protocol::Request;
+use kafka_protocol::{ResponseError, messages::ListOffsetsRequest, protocol::Request};
 use milena_admin::{Cluster, Error, Resource, Result};
 use milena_control::cluster::Topic;
 use milena_mirror::{
@@ -15,14 +15,16 @@ use milena_mirror::{
 };
 use milena_peers::Peers;
 use milena_protocol::client::{
-    EARLIEST, LATEST, fetch_request, list_offsets_request, offset_at, records_from,
+    EARLIEST, EARLIEST_LOCAL, EARLIEST_LOCAL_VERSION, LATEST, fetch_request, list_offsets_request, offset_at,
+    records_from,
 };
 use milena_records::Batches;
 use milena_replicas::Partition;
+use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
 use super::{
-    local_log,
+    local_log::{self, DOWNLOAD_POLL_INTERVAL, DOWNLOAD_TIMEOUT},
     requests::{check, only},
 };
 
@@ -129,10 +131,23 @@ impl<'a> Log<'a> {
             Log::Source(_, place) | Log::Peer(_, place) => place,
         };
         let request = list_offsets_request([(place.topic, offset_at(place.index, which))]);
-        let response = only(only(self.ask(&request, LIST_OFFSETS_VERSION).await?.topics)?.partitions)?;
+        let version = if which == EARLIEST_LOCAL { EARLIEST_LOCAL_VERSION } else { LIST_OFFSETS_VERSION };
+        let response = only(only(self.ask(&request, version).await?.topics)?.partitions)?;
         check(response.error_code, None, place.topic).map(|()| response.offset)
     }
 
+    /// Returns whether a remote leader has to download `offset` from its bucket.
+    async fn is_only_in_bucket(self, offset: i64) -> Result<bool> {
+        if let Log::Source(source, place) = self {
+            let connection = source.broker(place.leader).await?;
+            if connection.version::<ListOffsetsRequest>(i16::MAX)? < EARLIEST_LOCAL_VERSION {
+                return Ok(false);
+            }
+        }
+        Ok(offset < self.offset(EARLIEST_LOCAL).await?)
+    }
+
+    /// Reads the first batches of `offsets`. The result is empty only if the log has none.
     async fn read_once(self, offsets: Range<i64>) -> Result<Bytes> {
         let place = match self {
             Log::Local(own) => {
@@ -141,15 +156,28 @@ impl<'a> Log<'a> {
             }
             Log::Source(_, place) | Log::Peer(_, place) => place,
         };
-        let partition = records_from(place.index, offsets.start, READ_BYTES);
+        let deadline = Instant::now() + DOWNLOAD_TIMEOUT;
+        loop {
+            let bytes = self.fetch(place, offsets.start).await?;
+            // A leader responds without records while it waits for its bucket.
+            if !bytes.is_empty() || !self.is_only_in_bucket(offsets.start).await? {
+                return Ok(bytes);
+            }
+            if Instant::now() >= deadline {
+                let message = "the leader's bucket has not returned the records";
+                check(ResponseError::RequestTimedOut.code(), Some(message), place.topic)?;
+            }
+            sleep(DOWNLOAD_POLL_INTERVAL).await;
+        }
+    }
+
+    async fn fetch(self, place: PartitionLeader<'_>, offset: i64) -> Result<Bytes> {
+        let partition = records_from(place.index, offset, READ_BYTES);
         let request = fetch_request([(place.topic, partition)], READ_BYTES);
         let mut response = self.ask(&request, FETCH_VERSION).await?;
         // The source withholds records while the mirror is over its quota.
         while response.responses.is_empty() && response.throttle_time_ms > 0 {
-            tokio::time::sleep(std::time::Duration::from_millis(
-                response.throttle_time_ms.unsigned_abs().into(),
-            ))
-            .await;
+            sleep(Duration::from_millis(response.throttle_time_ms.unsigned_abs().into())).await;
             response = self.ask(&request, FETCH_VERSION).await?;
         }
         let reply = only(only(response.responses)?.partitions)?;

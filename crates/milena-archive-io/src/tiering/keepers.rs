@@ -14,7 +14,7 @@ use milena_control::cluster::{ClusterImage, OBJECT_STORAGE};
 use milena_crds::{partition::PartitionKey, schemas_topic};
 use milena_node::{file_remover::FileRemover, node::Node, retention};
 use milena_replicas::{Partition, ReplicaScanner, clock};
-use milena_storage::{Log, TierConfig, clock::trusted_now_ms};
+use milena_storage::{Log, StorageError, TierConfig, clock::trusted_now_ms};
 use tokio::{
     task::{JoinHandle, block_in_place, yield_now},
     time::{MissedTickBehavior, interval, sleep, timeout},
@@ -245,8 +245,12 @@ impl WatchedReplica {
         if !replica.is_tiered() && !replica.remote().is_present() {
             return;
         }
-        self.seal_idle_segment(broker, checks_retention, postpones_rolls);
         let reader = replica.reader();
+        // A cluster closes its logs during the final restore point.
+        if matches!(reader.check_writable(), Err(StorageError::Closed { .. })) {
+            return;
+        }
+        self.seal_idle_segment(broker, checks_retention, postpones_rolls);
         if reader.has_segment_below_start() {
             retention::retain(remover, &replica);
         }

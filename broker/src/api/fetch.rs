@@ -5,7 +5,7 @@ mod ingress;
 mod request;
 mod response;
 
-use std::time::Duration;
+use std::{ops::RangeInclusive, time::Duration};
 
 use kafka_protocol::{ResponseError, messages::FetchRequest};
 use milena_auth::acl::{AclOperation, AclResourceType};
@@ -29,6 +29,8 @@ const SESSIONS: i16 = 7;
 const LIMITED: i16 = 3;
 /// First version in which consumers send their rack and may fetch from followers (KIP-392).
 const RACKS: i16 = 11;
+/// The versions that brod uses. Later ones are left out, because librdkafka's requests can have the same shape.
+const BROD_VERSIONS: RangeInclusive<i16> = 7..=10;
 /// The version that kafka-go's `Reader` uses.
 const KAFKA_GO_VERSION: i16 = 10;
 /// Time by which kafka-go's deadline can exceed the wait in its request, which is rounded down.
@@ -97,7 +99,7 @@ async fn respond_by_deadline(
                 }
                 responses
             }
-            Attempt::Throttled | Attempt::Pending => {
+            Attempt::Throttled => {
                 let session_id = fetch.end(call, fetch_sessions);
                 return Ok(FetchResponseData { session_id, ..FetchResponseData::default() });
             }
@@ -164,13 +166,15 @@ fn may_be_kafka_go(version: i16, request: &FetchRequest) -> bool {
 }
 
 /// Returns whether the request can be brod's. That client takes a partition without records for a hole that compaction
-/// has left, and skips an offset. If the partition is missing from the response, it fetches again.
+/// has left, and skips an offset. It fetches again after REQUEST_TIMED_OUT.
 ///
-/// kafka-go and Sarama report a missing partition as an error. Both send a log start offset of 0.
+/// Some other clients fail at that error. Java's consumer asks for a session, kafka-go sends a session ID of -1, and
+/// Sarama sends a log start offset of 0.
 fn may_be_brod(version: i16, request: &FetchRequest) -> bool {
     let [topic] = request.topics.as_slice() else { return false };
     let [partition] = topic.partitions.as_slice() else { return false };
-    version >= UNCONVERTED_VERSION
+    BROD_VERSIONS.contains(&version)
+        && request.session_id == 0
         && request.session_epoch < 0
         && partition.log_start_offset < 0
         && partition.partition_max_bytes == request.max_bytes
@@ -214,7 +218,7 @@ fn fetch_params(call: &Call, request: &FetchRequest, quota: Option<&FetchQuota<'
         any_replica,
         nearby,
         waits_for_bucket: false,
-        omits_pending_partition: may_be_brod(call.head.api_version, request),
+        times_out_downloads: may_be_brod(call.head.api_version, request),
         verifies,
         empty_batches,
         permissions,

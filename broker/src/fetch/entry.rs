@@ -91,8 +91,8 @@ pub(crate) struct FetchParams {
     /// Whether a fetch that has no records yet keeps waiting for reads from object storage that are in
     /// progress.
     pub waits_for_bucket: bool,
-    /// Whether the response omits its only partition while the records are being read from object storage.
-    pub omits_pending_partition: bool,
+    /// Whether a partition whose records are still being read from object storage gets REQUEST_TIMED_OUT.
+    pub times_out_downloads: bool,
     /// Whether the client is a mirror, which must not copy damage (safety rule 26).
     pub verifies: bool,
     /// Which batches without records the client gets.

@@ -7,10 +7,14 @@ use std::{
     sync::Arc,
 };
 
-use kafka_protocol::ResponseError::{TopicAuthorizationFailed, UnknownTopicId, UnknownTopicOrPartition};
+use kafka_protocol::ResponseError::{
+    RequestTimedOut, TopicAuthorizationFailed, UnknownTopicId, UnknownTopicOrPartition,
+};
 use milena_node::auth::authorization::{Permissions, PermissionsVersion};
 use milena_protocol::Records;
-use milena_replicas::{MOST_IN_MEMORY, Mailbox, Partition, Reach, ReadLimits, SkipBudget, SkipScope, View};
+use milena_replicas::{
+    MOST_IN_MEMORY, Mailbox, Partition, PartitionError, Reach, ReadLimits, SkipBudget, SkipScope, View,
+};
 use milena_storage::ReadAhead;
 
 use super::{
@@ -345,6 +349,12 @@ impl Session {
             slot.queued = false;
             let Some(entry) = &mut slot.entry else { continue };
             entry.add_redirect(view, params, &mut outcome);
+            if params.times_out_downloads
+                && outcome.as_ref().is_ok_and(|found| found.is_from_bucket && found.records.is_empty())
+            {
+                let message = "the records have not arrived from the bucket yet";
+                outcome = Err(PartitionError::new(entry.index, RequestTimedOut, message));
+            }
             let changed = entry.record_response(&outcome);
             if entry.has_more(&outcome) {
                 slot.queued = true;

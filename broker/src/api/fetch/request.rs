@@ -37,8 +37,6 @@ pub(crate) enum Attempt {
     Ready(Vec<PartitionResponse>),
     /// The response would exceed a quota. Nothing was read, so the next request finds the same changes.
     Throttled,
-    /// The records of the only partition have not arrived from the bucket in time, and the response must omit it.
-    Pending,
     /// Too little data is available, and the request should wait on its mailbox.
     Wait,
 }
@@ -239,12 +237,8 @@ fn read_if_ready(
     // Otherwise one deleted topic would make its consumer fetch in a busy loop.
     let is_rejected = round.rejected == session.len() || (round.rejected > 0 && waiting.is_some());
     let is_due = is_late || round.bytes >= min_bytes || (is_enough && round.bytes > 0);
-    let is_pending = round.reads_bucket && round.bytes == 0;
-    let awaits_bucket = params.waits_for_bucket && is_pending;
+    let awaits_bucket = params.waits_for_bucket && round.reads_bucket && round.bytes == 0;
     if round.is_urgent || is_rejected || (is_due && !awaits_bucket) {
-        if params.omits_pending_partition && is_pending && !round.is_urgent {
-            return Attempt::Pending;
-        }
         return Attempt::Ready(session.commit(view, params, round));
     }
     *waiting = Some(backlog);

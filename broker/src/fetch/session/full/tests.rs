@@ -30,7 +30,7 @@ fn fetch(session: &mut Session, view: &Arc<View>, reach: Reach, partitions: &[i3
         verifies: false,
         empty_batches: crate::fetch::EmptyBatches::Needed,
         waits_for_bucket: false,
-        omits_pending_partition: false,
+        times_out_downloads: false,
         permissions: Permissions::default(),
     };
     let wanted = PartitionParams { offset: 1, max_bytes: 1000, leader_epoch: -1, last_fetched_epoch: -1 };

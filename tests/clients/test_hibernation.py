@@ -276,18 +276,67 @@ def test_scaling_to_zero_names_the_field(cluster):
     cluster.kubelet.wait_for_reason("Ready")
 
 
-@pytest.mark.long
-def test_local_volumes_need_a_confirmation(cluster):
-    start_pods(cluster, "local", 1)
+def start_on_local_volume(cluster, name):
+    """Starts a cluster whose volume is tied to a node that is not registered."""
+    start_pods(cluster, name, 1)
     on_node = {"matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "In", "values": ["a"]}]}
     volume = {
         "capacity": {"storage": "1Gi"},
         "accessModes": ["ReadWriteOnce"],
-        "csi": {"driver": "lvm.example.com", "volumeHandle": "a"},
+        "csi": {"driver": "lvm.example.com", "volumeHandle": name},
         "nodeAffinity": {"required": {"nodeSelectorTerms": [on_node]}},
     }
-    cluster.apply_object("v1", "PersistentVolume", "on-node", spec=volume)
-    cluster.change("pvc/data-local-0", volumeName="on-node")
+    cluster.apply_object("v1", "PersistentVolume", name, spec=volume)
+    cluster.change(f"pvc/data-{name}-0", volumeName=name)
+
+
+def hibernate_pods(cluster, name):
+    cluster.change(f"mkc/{name}", hibernate=True)
+    cluster.kubectl("wait", f"mkc/{name}", "--for=condition=Hibernated", f"--timeout={wait.PATIENCE}s")
+
+
+@pytest.mark.long
+def test_late_node_counts_as_lost_only_after_the_wake(cluster):
+    def claim():
+        metadata = cluster.get("pvc/data-late-0")["metadata"]
+        return metadata["uid"], metadata.get("deletionTimestamp")
+
+    start_on_local_volume(cluster, "late")
+    cluster.kubectl("annotate", "mkc/late", "milena.dev/hibernate-local-volumes=true")
+    hibernate_pods(cluster, "late")
+    before = claim()
+    cluster.change("mkc/late", hibernate=False)
+    until(lambda: cluster.get("pod/late-0"), "the pod")
+    # A node counts as lost once a pod has waited for 30 s, and the operator checks every 5 s.
+    time.sleep(40)
+    status = cluster.get("mkc/late")["status"]
+    assert claim() == before
+    assert "BrokersReplaced" not in {one["type"] for one in status["conditions"]}
+
+    condition(status, "Hibernated")["lastTransitionTime"] = "2020-01-01T00:00:00Z"
+    cluster.set_status("mkc/late", conditions=status["conditions"])
+    until(lambda: claim() != before, "the replacement of the volume")
+    cluster.kubectl("delete", "mkc/late")
+
+
+@pytest.mark.long
+def test_volumes_are_kept_if_that_is_requested_during_the_sleep(cluster):
+    def owners():
+        return [one["name"] for one in cluster.get("pvc/data-kept-0")["metadata"].get("ownerReferences", [])]
+
+    cluster.apply("KafkaCluster", "kept", brokers=1, storage={"size": "1Gi", "deleteWithCluster": True})
+    report_pod(cluster, "kept-0")
+    until(owners, "the volume's owner")
+    hibernate_pods(cluster, "kept")
+    assert owners() == ["kept"]
+    cluster.change("mkc/kept", storage={"deleteWithCluster": False})
+    until(lambda: not owners(), "the release of the volume")
+    cluster.kubectl("delete", "mkc/kept")
+
+
+@pytest.mark.long
+def test_local_volumes_need_a_confirmation(cluster):
+    start_on_local_volume(cluster, "local")
     cluster.change("mkc/local", hibernate=True)
     advice = cluster.wait_for_reason("mkc/local", "LocalVolumes")
     assert cluster.replicas("local") == {"local": 1}
@@ -313,11 +362,10 @@ def test_certificates_renew_in_a_cluster_that_was_created_asleep(cluster):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("deletes_volumes", [False, True])
-def test_removed_pool_stops_and_returns_for_its_drain(cluster, deletes_volumes):
-    name = f"pooled-{str(deletes_volumes).lower()}"
-    storage = {"size": "1Gi", "deleteWithCluster": deletes_volumes}
-    cluster.apply("KafkaCluster", name, storage=storage, pools=[{"name": "old", "firstId": 100, "brokers": 2}])
+def test_removed_pool_with_partitions_never_sleeps(cluster):
+    name = "pooled"
+    running = {name: 1, f"{name}-old": 2}
+    cluster.apply("KafkaCluster", name, storage={"size": "1Gi"}, pools=[{"name": "old", "firstId": 100, "brokers": 2}])
     for pod in ("0", "old-100", "old-101"):
         report_pod(cluster, f"{name}-{pod}")
     # No broker runs, so the test stores a partition itself.
@@ -328,14 +376,17 @@ def test_removed_pool_stops_and_returns_for_its_drain(cluster, deletes_volumes):
         "KafkaPartitions", chunk["metadata"]["name"].replace("demo", name), cluster=name, partitions={key: state}
     )
     until(lambda: cluster.get(f"mkc/{name}")["status"].get("partitions"), "the partition")
+    hibernate_pods(cluster, name)
     cluster.change(f"mkc/{name}", pools=None)
-    cluster.wait_for_reason(f"mkc/{name}", "ScalingDown")
-    cluster.change(f"mkc/{name}", hibernate=True)
-    if deletes_volumes:
-        assert "removed pool" in cluster.wait_for_reason(f"mkc/{name}", "InvalidSpec")
-    else:
-        cluster.kubectl("wait", f"mkc/{name}", "--for=condition=Hibernated", f"--timeout={wait.PATIENCE}s")
-        assert cluster.replicas(name) == {name: 0, f"{name}-old": 0}
+    assert "removed pool" in cluster.wait_for_reason(f"mkc/{name}", "InvalidSpec")
+
+    # The pool wakes with the cluster, and then its drain starts.
     cluster.change(f"mkc/{name}", hibernate=False)
-    until(lambda: cluster.replicas(name) == {name: 1, f"{name}-old": 2}, "the wake")
+    cluster.wait_for_reason(f"mkc/{name}", "ScalingDown")
+    cluster.wait_for_reason(f"mkc/{name}", "InvalidSpec", present=False)
+    assert cluster.replicas(name) == running
+
+    cluster.change(f"mkc/{name}", hibernate=True)
+    assert "removed pool" in cluster.wait_for_reason(f"mkc/{name}", "InvalidSpec")
+    assert cluster.replicas(name) == running
     cluster.kubectl("delete", f"mkc/{name}")

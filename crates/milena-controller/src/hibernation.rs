@@ -15,12 +15,15 @@ use crate::writes::Writes;
 
 /// Time for which a leader that has not woken keeps its partitions, measured from when the first broker is alive.
 const LEADER_WAKE_TIMEOUT: SignedDuration = SignedDuration::from_secs(30);
+/// Time after which brokers that are still alive are not stopping after all. It exceeds a pod's grace period.
+const STOP_TIMEOUT: SignedDuration = SignedDuration::from_secs(150);
 /// The serialized name of [`DeletedTopic::asleep_since`].
 const ASLEEP_SINCE: &str = "\"asleepSince\"";
 
 /// Postpones the elections that would replace stopped leaders.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct LeaderHold {
+    phase: Hibernation,
     is_active: bool,
     until: Option<Timestamp>,
 }
@@ -29,17 +32,22 @@ impl LeaderHold {
     /// Starts or ends the hold. Returns whether it has just ended.
     pub(crate) fn update(&mut self, inputs: &Inputs, now: Timestamp) -> bool {
         let was_active = self.is_active;
-        *self = match inputs.hibernation() {
-            Hibernation::Awake => Self::default(),
-            Hibernation::Asleep => Self { is_active: true, until: None },
-            Hibernation::Waking => {
-                let has_started = inputs.brokers.values().any(|broker| broker.liveness == Liveness::Alive);
-                let latest = now.saturating_add(LEADER_WAKE_TIMEOUT).unwrap_or(Timestamp::MAX);
-                // A clock that jumped backward must not extend the hold.
-                let until = self.until.map(|until| until.min(latest)).or(has_started.then_some(latest));
-                Self { is_active: until.is_none_or(|until| now < until), until }
-            }
+        let phase = inputs.hibernation();
+        let is_any_alive = inputs.brokers.values().any(|broker| broker.liveness == Liveness::Alive);
+        let earlier = if phase == self.phase { self.until } else { None };
+        let deadline = |timeout: SignedDuration| {
+            let latest = now.saturating_add(timeout).unwrap_or(Timestamp::MAX);
+            // A clock that jumped backward must not extend the hold.
+            Some(earlier.map_or(latest, |until| until.min(latest)))
         };
+        let until = match phase {
+            // A pause or a failing step can keep the pods running, and their clients need leaders.
+            Hibernation::Asleep if is_any_alive => deadline(STOP_TIMEOUT),
+            Hibernation::Waking if is_any_alive || earlier.is_some() => deadline(LEADER_WAKE_TIMEOUT),
+            Hibernation::Awake | Hibernation::Asleep | Hibernation::Waking => None,
+        };
+        let is_active = phase != Hibernation::Awake && until.is_none_or(|until| now < until);
+        *self = Self { phase, is_active, until };
         was_active && !self.is_active
     }
 

@@ -7,24 +7,22 @@ use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use k8s_openapi::jiff::SignedDuration;
 use kube::ResourceExt as _;
-use kube::api::{Api, Patch, PatchParams};
-use kube::core::{ApiResource, DynamicObject};
+use kube::api::Api;
 use milena_cluster_protocol::lease::ClusterStop;
 use milena_crds::cluster::Hibernation;
 use milena_crds::names;
 use milena_crds::v1alpha1::KafkaCluster;
 use milena_reasons::Reason;
 use milena_reasons::condition_type::{HIBERNATED, OBJECT_STORAGE};
-use serde_json::{Value, json};
 
 use super::failures::describe;
-use super::stateful_sets::{self, HIBERNATED_REPLICAS, STATEFUL_SETS, StatefulSets};
+use super::stateful_sets::{self, StatefulSets};
 use super::validate::{Invalid, ResolvedCluster};
 use super::{Observed, lost_nodes, status, volumes};
-use crate::api::{MANAGER, with_timeout};
+use crate::api::with_timeout;
 use crate::context::Context;
 use crate::error::Error;
-use crate::state::{Handle, Summary};
+use crate::state::Summary;
 
 /// Time after which a cluster counts as awake although some brokers are not ready. An upgrade may be what fixes them.
 const WAKE_TIMEOUT: SignedDuration = SignedDuration::from_mins(10);
@@ -37,10 +35,10 @@ pub(crate) async fn check(
     observed: &Observed,
     cluster: &ResolvedCluster,
 ) -> Result<(), Invalid> {
+    check_retiring_pools(cluster, &observed.sets)?;
     if !cluster.spec.hibernates() {
         return Ok(());
     }
-    check_retiring_pools(cluster, &observed.sets)?;
     let is_accepted = observed.accepted.as_ref().is_some_and(|accepted| accepted.spec.hibernates());
     let confirmation = observed.requested.annotations().get(names::HIBERNATE_LOCAL_VOLUMES);
     let is_confirmed = confirmation.is_some_and(|value| value == "true");
@@ -60,16 +58,16 @@ pub(crate) async fn check(
     Err(Invalid { reason: Reason::LocalVolumes, message })
 }
 
-/// Refuses to stop a removed pool whose volumes would be deleted with its StatefulSet. After a rollback, the previous
-/// release would take a StatefulSet without pods for a drained pool.
+/// Refuses to combine a sleep with the removal of a pool that has partitions. Its StatefulSet is not built from the
+/// spec, so nothing would stop or start it. If the same change wakes the cluster, the accepted spec starts the pool,
+/// and the removal then passes this check.
 fn check_retiring_pools(cluster: &ResolvedCluster, sets: &StatefulSets) -> Result<(), Invalid> {
     for name in &cluster.pools.retiring {
-        let pointer = "/spec/persistentVolumeClaimRetentionPolicy/whenDeleted";
-        if sets.get(name).and_then(|set| set.data.pointer(pointer)).and_then(Value::as_str) == Some("Delete")
-        {
+        let is_stopped = sets.get(name).is_some_and(|set| stateful_sets::number(set, "/spec/replicas") == 0);
+        if cluster.spec.hibernates() || is_stopped {
             return Err(Invalid::spec(format!(
-                "spec.hibernate: the removed pool's StatefulSet {name} still has partitions, and its volumes would \
-                 be deleted with it. Put the pool back, or let its partitions move before the cluster hibernates"
+                "spec.hibernate: the removed pool's StatefulSet {name} still has partitions, which move only \
+                 while the cluster is awake. Put the pool back, or keep the cluster awake until they have moved"
             )));
         }
     }
@@ -110,37 +108,6 @@ fn is_local(volume: &PersistentVolume) -> bool {
 /// tells brokers to end the backups with a restore point, instead of handing over to each other.
 pub(crate) fn is_announced(cluster: &KafkaCluster) -> bool {
     status::previous_condition(cluster, HIBERNATED).is_some_and(|it| it.reason != Reason::Waking.as_str())
-}
-
-/// Stops or starts the StatefulSets of removed pools that still have partitions. They are not built from the spec.
-pub(crate) async fn scale_retiring_pools(
-    handle: &Handle,
-    context: &Context,
-    observed: &Observed,
-    cluster: &ResolvedCluster,
-) -> Result<(), Error> {
-    let resource = ApiResource::erase::<k8s_openapi::api::apps::v1::StatefulSet>(&());
-    let api: Api<DynamicObject> = Api::namespaced_with(context.client.clone(), &cluster.namespace, &resource);
-    for name in &cluster.pools.retiring {
-        let Some(set) = observed.sets.get(name) else { continue };
-        let brokers = stateful_sets::ids(set).len();
-        let is_stopped = stateful_sets::number(set, "/spec/replicas") == 0;
-        let (replicas, annotation) = match (cluster.spec.hibernates(), is_stopped) {
-            (true, false) => (0, Some(brokers.to_string())),
-            (false, true) => (brokers, None),
-            _ => continue,
-        };
-        let patch = json!({
-            "metadata": { "annotations": { HIBERNATED_REPLICAS: annotation } },
-            "spec": { "replicas": replicas },
-        });
-        context.may_write()?;
-        let parameters = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
-        let mut response = with_timeout(api.patch(name, &parameters, &Patch::Merge(patch))).await?;
-        response.managed_fields_mut().clear();
-        handle.state().apply_owned_response((STATEFUL_SETS.to_owned(), name.clone()), response);
-    }
-    Ok(())
 }
 
 /// Returns the `Hibernated` condition, which is absent while the cluster is awake.

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use kube::ResourceExt as _;
+use milena_crds::cluster::Hibernation;
 use milena_crds::topic::requests::HasCompletedRequests as _;
 use milena_crds::{KafkaClusterSpec, names};
 use milena_reasons::Reason;
@@ -153,9 +154,6 @@ impl Steps<'_> {
             self.apply(cluster, &others, STATEFUL_SETS).await;
             return None;
         }
-        let scaled =
-            hibernation::scale_retiring_pools(self.handle, self.context, self.observed, cluster).await;
-        self.findings.failures.check("StatefulSets of removed pools", scaled);
         self.apply(cluster, desired, STATEFUL_SETS).await.then_some(())?;
         self.prune(cluster, desired, STATEFUL_SETS).await;
         self.findings.built = Some(cluster.clone());
@@ -350,6 +348,10 @@ impl Steps<'_> {
         let pods = failures.check("pods", list_pods(context, &cluster.namespace, &cluster.name).await)?;
         self.findings.pod_failure =
             failures.check("pods", pod_diagnostics::find(context, cluster, &pods).await).flatten();
+        // Nodes that were shut down for the sleep may register late, with their disks.
+        if self.observed.cluster.hibernation() == Hibernation::Waking {
+            return Some(Vec::new());
+        }
         failures.check("nodes", lost_nodes::find(context, cluster, &pods).await)
     }
 

@@ -76,6 +76,9 @@ pub(crate) async fn step(
     let api: Api<PersistentVolumeClaim> = Api::namespaced(context.client.clone(), &cluster.namespace);
     let (mut outcome, mut stay, mut grow) = (Outcome::default(), Vec::new(), Vec::new());
     for pool in &mut cluster.pools.wanted {
+        if cluster.spec.hibernates() && !pool.storage.delete_with_cluster {
+            outcome.in_progress |= release_claims(context, &api, pool, &found).await?;
+        }
         let live = observed.sets.get(&pool.set);
         let template = live.and_then(first_template);
         let survey = PoolClaims::of(pool, template.as_ref(), &found, Timestamp::now());
@@ -131,6 +134,30 @@ pub(crate) async fn list(
 ) -> Result<Vec<PersistentVolumeClaim>, Error> {
     let api: Api<PersistentVolumeClaim> = Api::namespaced(context.client.clone(), &cluster.namespace);
     Ok(with_timeout(api.list(&build::list_params(&cluster.name))).await?.items)
+}
+
+/// Removes a pool's StatefulSet from the owners of its PVCs, so that they are not deleted with it. Kubernetes does
+/// that only for PVCs that have a pod. Returns whether any PVC had that owner.
+async fn release_claims(
+    context: &Context,
+    api: &Api<PersistentVolumeClaim>,
+    pool: &Pool,
+    claims: &[PersistentVolumeClaim],
+) -> Result<bool, Error> {
+    let mut has_changed = false;
+    for claim in claims {
+        let owners = claim.owner_references();
+        let Some(owner) = owners.iter().find(|it| it.kind == "StatefulSet" && it.name == pool.set) else {
+            continue;
+        };
+        context.may_write()?;
+        let patch = json!({ "metadata": { "ownerReferences": [{ "$patch": "delete", "uid": owner.uid }] } });
+        match with_timeout(api.patch(&claim.name_any(), &patch_params(), &Patch::Strategic(patch))).await {
+            Ok(_) | Err(Error::NotFound) => has_changed = true,
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(has_changed)
 }
 
 /// Patches the requested size of PVCs. Returns the reason if an expansion is rejected.

@@ -78,6 +78,30 @@ fn leader_that_does_not_wake_is_replaced() {
 }
 
 #[test]
+fn dead_leader_is_replaced_if_the_other_brokers_do_not_stop() {
+    let mut world = World::new(3);
+    create(&mut world, "a", 3, 3);
+    enter(&mut world, Hibernation::Asleep);
+    world.kill(2);
+    // A stop may take the whole grace period.
+    pass(&mut world, SignedDuration::from_secs(120));
+    assert!(leaders(&world).contains(&Some(2)));
+    let deadline = world.controller.next_deadline().unwrap();
+    assert!(deadline <= world.now + SignedDuration::from_secs(30));
+    pass(&mut world, SignedDuration::from_secs(30));
+    let elected = leaders(&world);
+    assert!(elected.iter().all(|leader| matches!(leader, Some(0 | 1))));
+
+    // The hold returns once the brokers have stopped, and the wake gets its own timeout.
+    world.kill(0);
+    world.kill(1);
+    pass(&mut world, SignedDuration::from_hours(8));
+    enter(&mut world, Hibernation::Waking);
+    start(&mut world, &[0]);
+    assert_eq!(leaders(&world), elected);
+}
+
+#[test]
 fn automatic_unclean_election_waits_until_the_cluster_is_awake() {
     let mut world = World::new(3);
     world.reports_empty_logs = true;

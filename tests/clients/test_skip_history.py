@@ -5,6 +5,7 @@ import os
 import re
 import shutil
 import subprocess
+import threading
 import time
 from pathlib import Path
 
@@ -14,7 +15,7 @@ from harness import buckets, clients, control_plane, large_cluster, operated, ti
 from harness.broker import BINARY
 from harness.records import Seen
 from harness.steady_writers import LIBRDKAFKA
-from harness.tiered_cluster import EARLIEST_LOCAL, HISTORY_AGE_MS, NEW_BROKER, RATE, TIERED, TOPIC
+from harness.tiered_cluster import EARLIEST_LOCAL, HISTORY_AGE_MS, NEW_BROKER, RATE, ROLLS_AFTER_HISTORY, TIERED, TOPIC
 from harness.transactions import Transaction
 
 pytestmark = pytest.mark.own_broker
@@ -24,6 +25,7 @@ SKIP = "milena.replica.skip.history"
 PARTITIONS, HISTORY_BYTES = 4, 8 << 20
 # At the slow rate, copying one partition's history would take a minute.
 SLOW_RATE, FAST_RATE = 32 << 10, 8 << 20
+OUTAGE = buckets.refusal(503, "SlowDown")
 
 
 class OnePartition:
@@ -32,7 +34,8 @@ class OnePartition:
     def __init__(self, brokers, admin, **config):
         self.brokers, self.admin = brokers, admin
         self.topics = large_cluster.Topics(brokers.addresses[0])
-        admin.call("create_topic", topic=TOPIC, partitions=1, assignment=[[0]], config=TIERED | config)
+        config = TIERED | ROLLS_AFTER_HISTORY | config
+        admin.call("create_topic", topic=TOPIC, partitions=1, assignment=[[0]], config=config)
 
     def produce(self, batch, broker=0):
         with wire.Connection(self.brokers.addresses[broker]) as connection:
@@ -41,6 +44,7 @@ class OnePartition:
     def write_history(self, total_bytes):
         """Writes old records and a current one, and returns the offset of the current one."""
         tiered_cluster.write_history(self.topics, total_bytes)
+        tiered_cluster.backdate_history(self.brokers.data_dir)
         return self.produce(wire.batch([b"current"]))[1]
 
     def start_move(self, *replicas):
@@ -60,6 +64,39 @@ def start_two(start_broker, url, rate, env=None):
     return start_broker(config={RATE: rate}, arguments=["--brokers", "2", "--object-storage", url], env=env)
 
 
+@pytest.fixture
+def bucket():
+    with contextlib.closing(buckets.Minio()) as server, contextlib.closing(buckets.Proxy(server)) as proxy:
+        yield proxy
+
+
+def disturb_producer_reads(bucket, fault):
+    """Applies `fault` to the reads of producer state, and returns the growing list of those requests."""
+    reads = []
+
+    def route(request, forward):
+        # The leader checks an object by reading one byte.
+        wanted = re.fullmatch(r"bytes=(\d+)-(\d+)", request.headers.get("range", ""))
+        if request.path.endswith(".segment") and wanted and wanted[1] != wanted[2]:
+            reads.append(request)
+            return fault(request, forward)
+        return forward(request)
+
+    bucket.fault = route
+    return reads
+
+
+def respond_slowly(request, forward):
+    time.sleep(8)
+    return forward(request)
+
+
+def old_idempotent_batches(bootstrap):
+    with wire.Connection(bootstrap) as connection:
+        producer = connection.init_producer_id()
+    return [wire.batch([b"%d" % number], *producer, number, age_ms=HISTORY_AGE_MS) for number in range(3)]
+
+
 def test_move_skips_history_that_was_not_even_uploaded(start_broker, admin_of, tmp_path):
     brokers = start_two(start_broker, f"file://{tmp_path}", SLOW_RATE)
     one = OnePartition(brokers, admin_of(brokers), **{"remote.copy.lag.ms": "3600000"})
@@ -67,6 +104,8 @@ def test_move_skips_history_that_was_not_even_uploaded(start_broker, admin_of, t
     one.start_move(1)
     one.wait_for_move(1)
     assert one.first_local_offset() == current
+    # The fault campaign counts this message.
+    brokers.wait_for_output("shortened the log for a new replica")
     assert [record.offset for record in one.admin.read_all(TOPIC)] == list(range(current + 1))
 
 
@@ -86,33 +125,87 @@ def test_other_moves_copy_everything(start_broker, admin_of, tmp_path, config, r
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("restarts", [False, True], ids=["running", "restarted"])
-def test_retry_after_a_lost_acknowledgment_is_stored_once(start_broker, admin_of, restarts):
-    def delay_reads(request, forward):
-        # The leader checks an object by reading one byte.
-        wanted = re.fullmatch(r"bytes=(\d+)-(\d+)", request.headers.get("range", ""))
-        if request.path.endswith(".segment") and wanted and wanted[1] != wanted[2]:
-            delayed.append(request)
-            time.sleep(8)
+def test_only_the_time_of_a_write_makes_it_history(start_broker, admin_of, tmp_path):
+    brokers = start_two(start_broker, f"file://{tmp_path}", 8 * SLOW_RATE)
+    one = OnePartition(brokers, admin_of(brokers), **{"segment.ms": "604800000"})
+    old = tiered_cluster.write_history(one.topics, 2 << 20)
+    # The times of writes within a segment cannot be backdated.
+    time.sleep(125)
+    tiered_cluster.write_history(one.topics, 1 << 20)
+    one.produce(wire.batch([b"current"]))
+    assert len(brokers.segments(TOPIC)) == 1
+    one.start_move(1)
+    one.wait_for_move(1)
+    assert one.first_local_offset() == old
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("case", ["running", "restarted", "moved back"])
+def test_retry_after_a_lost_acknowledgment_is_stored_once(bucket, start_broker, admin_of, case):
+    brokers = start_two(start_broker, bucket.url("demo"), SLOW_RATE, bucket.env())
+    one = OnePartition(brokers, admin_of(brokers))
+    batches = old_idempotent_batches(brokers.bootstrap)
+    assert [one.produce(batch) for batch in batches] == [(0, 0), (0, 1), (0, 2)]
+    current = one.write_history(2 << 20)
+    target = 1
+    if case == "moved back":
+        one.start_move(1)
+        one.wait_for_move(1)
+        wait.until(lambda: len({path.parent for path in brokers.segments(TOPIC)}) == 1, "the old replica's removal")
+        target = 0
+    reads = disturb_producer_reads(bucket, respond_slowly)
+    one.start_move(target)
+    if case == "restarted":
+        wait.until(lambda: reads, "a read of the producer state")
+        for word in ("stop", "start"):
+            subprocess.run([BINARY, word, "1", "--data-dir", brokers.data_dir], check=True, capture_output=True)
+    one.wait_for_move(target)
+    assert [one.produce(batch, broker=target) for batch in batches] == [(0, 0), (0, 1), (0, 2)]
+    assert one.first_local_offset() == current
+
+
+@pytest.mark.long
+def test_later_replica_joins_although_the_bucket_hangs(bucket, start_broker, admin_of):
+    brokers = start_two(start_broker, bucket.url("demo"), SLOW_RATE, bucket.env())
+    one = OnePartition(brokers, admin_of(brokers))
+    current = one.write_history(2 << 20)
+    one.start_move(1)
+    one.wait_for_move(1)
+    wait.until(lambda: len({path.parent for path in brokers.segments(TOPIC)}) == 1, "the old replica's removal")
+    recovered = threading.Event()
+
+    def hang(request, forward):
+        recovered.wait()
         return forward(request)
 
-    with contextlib.closing(buckets.Minio()) as server, contextlib.closing(buckets.Proxy(server)) as bucket:
-        brokers = start_two(start_broker, bucket.url("demo"), SLOW_RATE, bucket.env())
-        one = OnePartition(brokers, admin_of(brokers))
-        with wire.Connection(brokers.bootstrap) as connection:
-            producer = connection.init_producer_id()
-        batches = [wire.batch([b"%d" % number], *producer, number, age_ms=HISTORY_AGE_MS) for number in range(3)]
-        assert [one.produce(batch) for batch in batches] == [(0, 0), (0, 1), (0, 2)]
-        current = one.write_history(2 << 20)
-        delayed, bucket.fault = [], delay_reads
-        one.start_move(1)
-        if restarts:
-            wait.until(lambda: delayed, "a read of the producer state")
-            for word in ("stop", "start"):
-                subprocess.run([BINARY, word, "1", "--data-dir", brokers.data_dir], check=True, capture_output=True)
-        one.wait_for_move(1)
-        assert [one.produce(batch, broker=1) for batch in batches] == [(0, 0), (0, 1), (0, 2)]
-        assert one.first_local_offset() == current
+    bucket.fault = hang
+    try:
+        one.start_move(0)
+        one.wait_for_move(0)
+    finally:
+        recovered.set()
+    brokers.wait_for_output("joins the ISR without it")
+    assert one.first_local_offset() == current
+
+
+@pytest.mark.long
+def test_wait_for_the_producer_state_is_reported_and_can_be_ended(bucket, start_broker, admin_of):
+    brokers = start_two(start_broker, bucket.url("demo"), SLOW_RATE, bucket.env())
+    one = OnePartition(brokers, admin_of(brokers))
+    one.write_history(2 << 20)
+    reads = disturb_producer_reads(bucket, OUTAGE)
+    one.start_move(1)
+    brokers.wait_for_output("stays out of the ISR")
+    seen = len(reads)
+    wait.until(lambda: len(reads) >= seen + 4, "the retries")
+    (warning,) = [line for line in brokers.output().splitlines() if "stays out of the ISR" in line]
+    assert f"{TOPIC}-0" in warning and "cause=" in warning
+    assert one.admin.partitions(TOPIC)[0][2] == [0]
+
+    never = {"Name": SKIP, "ConfigOperation": 0, "Value": "never"}
+    resource = {"ResourceType": 2, "ResourceName": TOPIC, "Configs": [never]}
+    one.topics.call("IncrementalAlterConfigs", 0, Resources=[resource], ValidateOnly=False)
+    one.wait_for_move(1)
 
 
 @pytest.fixture
@@ -120,7 +213,7 @@ def cluster(tmp_path):
     config = {RATE: SLOW_RATE, "milena.remote.segment.ms": 5000}
     config |= {"offsets.topic.num.partitions": 1, "transaction.state.log.num.partitions": 1}
     with tiered_cluster.running(tmp_path, config) as started:
-        started.create_topic(PARTITIONS)
+        started.create_topic(PARTITIONS, **ROLLS_AFTER_HISTORY)
         yield started
 
 
@@ -134,6 +227,7 @@ def driver(cluster):
 def history_and_traffic(cluster, driver, is_uploaded=True):
     """Yields the history's length. Afterward, checks that it is complete, and that each later record is stored once."""
     count = tiered_cluster.write_history(cluster.topics, HISTORY_BYTES)
+    tiered_cluster.backdate_history(cluster.plane.root)
     ends = cluster.offsets(-1)
     driver.call("flood", name="live", topic=TOPIC, partitions=PARTITIONS, pause=0.05)
     wait.until(lambda: all(new > old for new, old in zip(cluster.offsets(-1), ends, strict=True)), "the traffic")
@@ -186,7 +280,9 @@ def test_join_copies_no_history_and_a_lagging_consumer_misses_nothing(cluster, d
 @needs_kubernetes
 def test_open_transaction_leaves_the_ordinary_copy(cluster, driver):
     cluster.change("kc/demo", config={RATE: FAST_RATE})
-    transaction = Transaction(cluster, "open").write(TOPIC, b"undecided", range(PARTITIONS))
+    transaction = Transaction(cluster, "open")
+    for partition in range(PARTITIONS):
+        transaction.add(TOPIC, partition).produce(TOPIC, b"undecided", partition, age_ms=HISTORY_AGE_MS)
     with history_and_traffic(cluster, driver, is_uploaded=False):
         cluster.grow(4)
         cluster.wait_for_moves(range(4))
@@ -199,7 +295,7 @@ def test_open_transaction_leaves_the_ordinary_copy(cluster, driver):
 def test_history_stays_while_a_killed_leader_is_down(cluster, driver):
     with history_and_traffic(cluster, driver):
         # The outage keeps the leaders from shortening their logs before the kill.
-        cluster.bucket.fault = buckets.refusal(503, "SlowDown")
+        cluster.bucket.fault = OUTAGE
         cluster.grow(4)
 
         def find_moving():
@@ -218,13 +314,53 @@ def test_history_stays_while_a_killed_leader_is_down(cluster, driver):
 
 @pytest.mark.long
 @needs_kubernetes
+@pytest.mark.parametrize("victim", ["leader", "new replica"])
+def test_kill_between_the_shortening_and_the_join(cluster, driver, victim):
+    batches = old_idempotent_batches(cluster.bootstrap)
+
+    def produce_everywhere():
+        results = set()
+        for one in cluster.topics.layout()[TOPIC]:
+            with wire.Connection(f"{large_cluster.HOSTS[one['LeaderId']]}:{cluster.port}") as connection:
+                results.add(tuple(connection.produce(TOPIC, one["PartitionIndex"], batch) for batch in batches))
+        return results
+
+    def describe(index):
+        return next(one for one in cluster.topics.layout()[TOPIC] if one["PartitionIndex"] == index)
+
+    assert produce_everywhere() == {((0, 0), (0, 1), (0, 2))}
+    with history_and_traffic(cluster, driver):
+        reads = disturb_producer_reads(cluster.bucket, OUTAGE)
+        cluster.grow(4)
+        marker = wait.until(lambda: list(cluster.plane.root.rglob(f"{TOPIC}-*/skipped-history")), "the skip")[0]
+        index = int(marker.parent.name.removeprefix(f"{TOPIC}-"))
+        wait.until(lambda: reads, "a read of the producer state")
+        killed = describe(index)["LeaderId"] if victim == "leader" else NEW_BROKER
+        cluster.plane.kill(f"demo-{killed}")
+        if victim == "leader":
+            wait.until(lambda: describe(index)["LeaderId"] not in (killed, -1), "the failover")
+        seen = len(reads)
+        cluster.start_brokers([killed])
+        wait.until(lambda: len(reads) >= seen + (2 if victim == "leader" else 10), "the retries")
+        assert NEW_BROKER not in describe(index)["IsrNodes"]
+
+        cluster.bucket.fault = tiered_cluster.with_latency
+        cluster.wait_for_moves(range(4))
+        wait.until(lambda: tiered_cluster.leads_its_share(cluster.topics, NEW_BROKER), "the new broker's share")
+        # A leader may still change, but a batch that was stored twice would keep its new offset.
+        wait.until(lambda: produce_everywhere() == {((0, 0), (0, 1), (0, 2))}, "the retried batches")
+        assert shortened(cluster) == hosted_by(cluster, NEW_BROKER)
+
+
+@pytest.mark.long
+@needs_kubernetes
 def test_moves_finish_during_a_bucket_outage(cluster, driver):
     with history_and_traffic(cluster, driver):
         cluster.grow(4)
         cluster.wait_for_moves(range(4))
         already_shortened = shortened(cluster)
         # The drain copies logs that were shortened, and the next join also logs that were not.
-        cluster.bucket.fault = buckets.refusal(503, "SlowDown")
+        cluster.bucket.fault = OUTAGE
         cluster.change("kc/demo", config={RATE: FAST_RATE})
         for drained in (NEW_BROKER, 0):
             cluster.kubectl("annotate", "--overwrite", "kc/demo", f"milena.dev/empty-brokers={drained}")

@@ -56,6 +56,7 @@ mod transport;
 mod view;
 mod waiters;
 mod watch;
+mod write_times;
 
 pub use accept::ProduceVersion;
 pub use append::{Acks, Append, Produced};

@@ -241,6 +241,8 @@ impl Partition {
         self.config.store(config);
         self.suspect_legacy_if_tiered();
         self.publish(&replica, moved);
+        // The config may end a wait for the producer state.
+        self.flush_waiters.wake();
         self.note_state_change();
     }
 

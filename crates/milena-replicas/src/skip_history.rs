@@ -3,6 +3,9 @@
 //! The leader shortens its log, and the new replica restarts at the new log start offset like any follower that fell
 //! behind. That replica lacks the state of the producers that wrote before, so it fetches again only after it has
 //! loaded their state from the bucket. It cannot join the ISR until then. A marker file keeps this across restarts.
+//!
+//! Later replicas start at the shortened offset too. They wait only for their first attempt to load the state, so that
+//! they can join while the bucket is down.
 
 use std::{
     fs,
@@ -15,10 +18,12 @@ use std::{
 use arc_swap::ArcSwapOption;
 use milena_config::SkipHistory;
 use milena_crds::partition::{Member, MoveRecord, PartitionState};
-use milena_storage::Log;
+use milena_storage::{Log, StorageError};
+use parking_lot::Mutex;
 use tracing::warn;
 
 use super::{Partition, Waiter};
+use crate::{clock, write_times::WriteTimes};
 
 const MARKER_FILE: &str = "skipped-history";
 
@@ -39,13 +44,21 @@ pub(super) struct SkipState {
     running_move: ArcSwapOption<MoveRecord>,
     /// Whether this replica has skipped history, and has not been in the ISR since.
     has_skipped: AtomicBool,
+    /// Whether a load of the producer state has succeeded or failed since this replica was last in the ISR.
+    has_tried_load: AtomicBool,
+    write_times: Mutex<WriteTimes>,
 }
 
 impl SkipState {
     /// Returns the state of a log that was just opened.
     pub(super) fn of(log: &Log) -> SkipState {
         let has_skipped = log.log_start_offset() > 0 && log.dir().join(MARKER_FILE).exists();
-        SkipState { running_move: ArcSwapOption::empty(), has_skipped: has_skipped.into() }
+        SkipState {
+            running_move: ArcSwapOption::empty(),
+            has_skipped: has_skipped.into(),
+            has_tried_load: false.into(),
+            write_times: Mutex::default(),
+        }
     }
 }
 
@@ -81,6 +94,28 @@ impl Partition {
         let (_, log_end) =
             self.replica.lock().leader()?.slowest_copy(|id| state.adding.contains(&id), log_start)?;
         Some((LogCopy::Move { started_ms: record.started_ms }, log_end))
+    }
+
+    /// Records that the committed records have been written by now, if the log may ever be shortened.
+    pub fn sample_write_time(&self) {
+        if self.config.load().skip_history == SkipHistory::Never {
+            return;
+        }
+        let truncations = self.reader().truncations();
+        let end = self.high_watermark();
+        self.skip.write_times.lock().record(clock::now_ms(), end, truncations);
+    }
+
+    /// Returns the offset of the first batch that may have been written at or after `since_ms`. That is at most the last
+    /// committed batch, because followers prove with it that their logs match.
+    ///
+    /// # Errors
+    /// A file or an index cannot be read.
+    pub fn first_batch_written_since(&self, since_ms: i64) -> Result<i64, StorageError> {
+        let reader = self.reader();
+        let truncations = reader.truncations();
+        let old_end = self.skip.write_times.lock().end_before(since_ms, truncations);
+        reader.first_batch_written_since(since_ms, old_end, self.high_watermark())
     }
 
     fn may_have_skippable_copy(&self) -> bool {
@@ -125,23 +160,54 @@ impl Partition {
         }
     }
 
-    /// Ends the effect of [`Partition::mark_if_skipping`], if `state` has this replica in the ISR.
+    /// Ends the effects of [`Partition::mark_if_skipping`] and [`Partition::note_producer_load_attempt`], if `state` has
+    /// this replica in the ISR.
     pub(super) fn clear_skipped(&self, log: &Log, state: &PartitionState) {
-        if state.isr.contains(&self.me) && self.skip.has_skipped.swap(false, Ordering::AcqRel) {
+        if !state.isr.contains(&self.me) {
+            return;
+        }
+        self.skip.has_tried_load.store(false, Ordering::Release);
+        if self.skip.has_skipped.swap(false, Ordering::AcqRel) {
             // If the removal fails, it is repeated after the next restart.
             let _ = fs::remove_file(log.dir().join(MARKER_FILE));
         }
     }
 
-    /// Returns whether this follower must load the producer state from the bucket before it fetches. If so, `waiter` is
-    /// woken by the next [`Partition::announce_change`].
+    /// Records that a load of the producer state has succeeded or failed. After a failure, only a replica that has
+    /// skipped history keeps waiting.
+    pub fn note_producer_load_attempt(&self) {
+        if !self.state.load().isr.contains(&self.me) {
+            self.skip.has_tried_load.store(true, Ordering::Release);
+        }
+        self.flush_waiters.wake();
+    }
+
+    /// Returns whether this follower must load the producer state from the bucket before it fetches.
+    pub fn needs_producer_state(&self) -> bool {
+        self.may_need_producer_state()
+            && self.with_log(|log| log.lacks_producers_before()).flatten().is_some()
+    }
+
+    /// Like [`Partition::needs_producer_state`]. If the result is true, `waiter` is woken when it may have changed.
     pub fn waits_for_producer_state(&self, waiter: &Arc<Waiter>) -> bool {
-        if !self.skip.has_skipped.load(Ordering::Acquire) {
+        if !self.may_need_producer_state() {
             return false;
         }
         self.flush_waiters.add(waiter);
-        let can_load = self.archived.is_some() && (self.is_tiered() || self.remote().is_present());
-        can_load && self.with_log(|log| log.lacks_producers_before()).flatten().is_some()
+        self.needs_producer_state()
+    }
+
+    fn may_need_producer_state(&self) -> bool {
+        if self.config.load().skip_history == SkipHistory::Never || self.archived.is_none() {
+            return false;
+        }
+        if self.skip.has_skipped.load(Ordering::Acquire) {
+            return true;
+        }
+        let reader = self.reader();
+        reader.log_start_offset() == reader.log_end_offset()
+            && !self.skip.has_tried_load.load(Ordering::Acquire)
+            && !self.state.load().isr.contains(&self.me)
     }
 }
 
@@ -245,6 +311,7 @@ mod tests {
         let is_marked = || follower.with_log(|log| SkipState::of(log).has_skipped.into_inner()).unwrap();
         for log_start in [10, 20] {
             restart_at(&follower, log_start);
+            follower.note_producer_load_attempt();
             assert!(waits() && is_marked());
             follower.with_log(|log| log.add_earlier_producers(&[], 0));
             assert!(!waits());
@@ -254,7 +321,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn other_replicas_do_not_wait_for_the_producer_state() {
+    async fn other_replicas_wait_only_for_their_first_attempt() {
         let returning = format!("replicas=0,1 leader=1 leaderEpoch=6 partitionEpoch=60 isr={OLD} elr=");
         for (mode, cause, state, is_empty) in [
             ("moves", Some("join"), added(OLD, 60), true),
@@ -268,7 +335,12 @@ mod tests {
                 follower.with_log(|log| log.truncate_fully_and_start_at(0, 0).unwrap());
             }
             restart_at(&follower, 10);
-            assert!(!follower.waits_for_producer_state(&Arc::default()), "{mode} {cause:?} {state}");
+            assert_eq!(follower.needs_producer_state(), mode != "never", "{mode} {cause:?} {state}");
+            follower.note_producer_load_attempt();
+            assert!(!follower.needs_producer_state(), "{mode} {cause:?} {state}");
+            // A leader that keeps deleting records cannot hold the replica back.
+            restart_at(&follower, 20);
+            assert!(!follower.needs_producer_state(), "{mode} {cause:?} {state}");
         }
     }
 }

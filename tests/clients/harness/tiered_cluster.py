@@ -1,6 +1,7 @@
 """A Kubernetes cluster whose brokers reach MinIO with latency, and a tiered topic that keeps 2 hours on disk."""
 
 import contextlib
+import os
 import re
 import time
 import urllib.request
@@ -15,8 +16,10 @@ TOPIC = "events"
 TIERED = {"remote.storage.enable": "true", "local.retention.ms": "7200000"}
 RATE = "milena.reassignment.max.bytes.per.second"
 BUCKET_LATENCY_S = 0.03
-# The age of the history's timestamps. Once a partition gets a current record, the history counts as that old.
+# The age of the history's timestamps.
 HISTORY_AGE_MS = 3_600_000
+# With this config, the first current record closes the history's last segment.
+ROLLS_AFTER_HISTORY = {"segment.ms": str(HISTORY_AGE_MS // 2)}
 HISTORY_RECORD_BYTES = 16 << 10
 EARLIEST_LOCAL, LATEST_TIERED = -4, -5
 NEW_BROKER = 3
@@ -42,6 +45,14 @@ def write_history(topics: large_cluster.Topics, total_bytes: int) -> int:
     with ThreadPoolExecutor(4) as pool:
         list(pool.map(fill, partitions))
     return count
+
+
+def backdate_history(root: Path) -> None:
+    """Makes the segments below `root` look as old as their timestamps. The topic needs `ROLLS_AFTER_HISTORY`."""
+    written = time.time() - HISTORY_AGE_MS / 1000
+    for segment in root.rglob(f"{TOPIC}-*/*.log"):
+        if segment.stat().st_size:
+            os.utime(segment, (written, written))
 
 
 def list_offset(address: str, partition: int, timestamp: int) -> int:
@@ -74,8 +85,8 @@ class TieredCluster(large_cluster.LargeCluster):
             number, name, MILENA_OBJECT_STORAGE=self.bucket.url("demo"), **self.bucket.env(), **variables
         )
 
-    def create_topic(self, partitions: int) -> None:
-        self.apply("KafkaTopic", TOPIC, cluster="demo", partitions=partitions, replicas=3, config=TIERED)
+    def create_topic(self, partitions: int, **config: str) -> None:
+        self.apply("KafkaTopic", TOPIC, cluster="demo", partitions=partitions, replicas=3, config=TIERED | config)
         wait.until(lambda: len(self.topics.layout().get(TOPIC, [])) == partitions, "the topic", every=0.5)
         self.topics.wait_until_in_sync()
 

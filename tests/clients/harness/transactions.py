@@ -64,9 +64,10 @@ class Transaction:
             self.add(topic, partition).produce(topic, value, partition)
         return self
 
-    def produce(self, topic, value, partition, key=None):
+    def produce(self, topic, value, partition, key=None, age_ms=0):
         """Writes to a partition that was already added."""
-        batch = wire.batch([value], *self.producer, self.sequences[topic, partition], wire.TRANSACTIONAL, keys=[key])
+        sequence = self.sequences[topic, partition]
+        batch = wire.batch([value], *self.producer, sequence, wire.TRANSACTIONAL, age_ms, keys=[key])
         body = wire.string(self.id) + struct.pack(">hi", -1, wait.PATIENCE * 1000) + one_partition(topic, partition)
         error, _ = self._ask(wire.PRODUCE, 3, body + struct.pack(">i", len(batch)) + batch, 14 + len(topic))
         assert error == 0, error

@@ -3,6 +3,7 @@
 
 use std::{
     collections::HashMap,
+    pin::pin,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -38,6 +39,8 @@ const RETRY_WAITS: ExponentialBuilder = ExponentialBuilder::new()
 /// interrupted it.
 const INTERRUPTED_RETRY_WAITS: ExponentialBuilder =
     RETRY_WAITS.with_min_delay(Duration::from_millis(25)).with_max_delay(Duration::from_millis(500));
+/// Time after which a load of the producer state counts as failed, although it continues.
+const PRODUCER_LOAD_TIMEOUT: Duration = Duration::from_secs(30);
 /// Interval at which a broker checks that one partition's objects exist. The partitions take turns, so that
 /// the number of requests does not grow with their number.
 const AUDIT_INTERVAL: Duration = Duration::from_secs(10);
@@ -245,6 +248,7 @@ impl WatchedReplica {
         if !replica.is_tiered() && !replica.remote().is_present() {
             return;
         }
+        replica.sample_write_time();
         let reader = replica.reader();
         // A cluster closes its logs during the final restore point.
         if matches!(reader.check_writable(), Err(StorageError::Closed { .. })) {
@@ -413,12 +417,43 @@ fn policy(node: &Node, storage: &Storage, replica: &Partition) -> Policy {
 }
 
 /// Loads the state of the producers that wrote before `offset` from the bucket, and adds it to the log's
-/// producer state. Appends continue during the load, and treat those producers as new until it finishes. Only a
-/// follower that has skipped history waits.
+/// producer state. Appends continue during the load, and treat those producers as new until it finishes, unless
+/// [`Partition::needs_producer_state`] holds a follower back.
 async fn load_earlier_producers(replica: Arc<Partition>, archived: Arc<ArchivedLog>, mut offset: i64) {
+    let mut has_warned = false;
+    let mut note_failure = |cause: &str| {
+        let partition = replica.name();
+        let was_waiting = block_in_place(|| replica.needs_producer_state());
+        replica.note_producer_load_attempt();
+        if !was_waiting || std::mem::replace(&mut has_warned, true) {
+            debug!(partition, cause, "failed to read producer state from the bucket; retrying");
+        } else if block_in_place(|| replica.needs_producer_state()) {
+            warn!(
+                partition,
+                cause,
+                "cannot load the producer state from the bucket; this replica stays out of the ISR until a retry succeeds"
+            );
+        } else {
+            warn!(
+                partition,
+                cause,
+                "cannot load the producer state from the bucket; this replica joins the ISR without it, and keeps retrying"
+            );
+        }
+    };
     for wait in RETRY_WAITS.build() {
-        match archived.read_producers_before(offset).await {
-            Ok(None) if replica.may_have_remote_records() => {}
+        let mut read = pin!(archived.read_producers_before(offset));
+        let result = match timeout(PRODUCER_LOAD_TIMEOUT, &mut read).await {
+            Ok(result) => result,
+            Err(_) => {
+                note_failure("the bucket is slow");
+                read.await
+            }
+        };
+        match result {
+            Ok(None) if replica.may_have_remote_records() => {
+                note_failure("the partition's manifest is missing")
+            }
             Ok(snapshot) => {
                 let snapshot = snapshot.unwrap_or_default();
                 let add = |log: &mut Log| {
@@ -429,14 +464,13 @@ async fn load_earlier_producers(replica: Arc<Partition>, archived: Arc<ArchivedL
                     log.lacks_producers_before()
                 };
                 let Some(lacking) = block_in_place(|| replica.with_log(add)).flatten() else {
+                    replica.note_producer_load_attempt();
                     replica.announce_change();
                     return;
                 };
                 offset = lacking;
             }
-            Err(error) => {
-                debug!(partition = %replica.name(), %error, "failed to read producer state from the bucket; retrying")
-            }
+            Err(error) => note_failure(&error.to_string()),
         }
         sleep(wait).await;
     }

@@ -10,7 +10,7 @@ use milena_storage::clock::doubted_ms;
 use tokio::task::block_in_place;
 use tracing::{debug, info};
 
-/// Chooses one offset per copy. A move's offset follows from its start time, so a new leader chooses the same one.
+/// Chooses one offset per copy. A move's offset follows from its start time, so a new leader keeps the same 2 minutes.
 #[derive(Default)]
 pub(super) struct Shortener {
     chosen: Option<(LogCopy, i64)>,
@@ -47,14 +47,12 @@ impl Shortener {
             LogCopy::Rebuild(_) => clock::now_ms(),
         };
         let since_ms = started_ms.saturating_sub(doubted_ms()).saturating_sub(SHORTENED_LOG_KEEPS_MS);
-        let reader = replica.reader();
-        // The last committed batch stays, because followers prove with it that their logs match.
-        let offset = block_in_place(|| reader.first_batch_written_since(since_ms, replica.high_watermark()))
+        let offset = block_in_place(|| replica.first_batch_written_since(since_ms))
             .inspect_err(
                 |error| debug!(partition = %replica.name(), %error, "cannot find the recent records"),
             )
             .ok()?;
-        if offset > reader.log_start_offset() {
+        if offset > replica.reader().log_start_offset() {
             info!(partition = %replica.name(), offset, "a new replica may skip the records below this offset once the bucket has them");
         }
         self.chosen = Some((copy, offset));

@@ -18,7 +18,7 @@ use std::{
 
 use milena_crds::partition::RemoteData;
 use milena_storage::{Log, LogReader, StorageError};
-use tracing::{debug, warn};
+use tracing::{debug, info, warn};
 
 use super::{
     ArchivedLog, PageStore, Policy, RemoteTracker, RestoreHold, TierError,
@@ -433,6 +433,9 @@ impl Keeper {
             return Err(TierError::Changed);
         }
         run_blocking(|| self.local.drop_below(self.leader_epoch, start));
+        if shortened == Some(reader.log_start_offset()) {
+            info!(partition = %self.log.folder, offset = start, "shortened the log for a new replica");
+        }
         Ok(())
     }
 

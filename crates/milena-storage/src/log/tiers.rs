@@ -9,9 +9,6 @@ use crate::{
     reader::first_readable,
 };
 
-/// Maximum time between a record's timestamp and its write at which timestamps count as write times, in milliseconds.
-const MAX_WRITE_DELAY_MS: i64 = 10_000;
-
 /// A segment that no longer receives appends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SealedSegment {
@@ -105,20 +102,19 @@ impl LogReader {
     }
 
     /// Returns the offset of the first batch that may have been written at or after `since_ms`, but at most that of the
-    /// last batch below `up_to`.
+    /// last batch below `up_to`. The caller knows that the records below `old_end` were written earlier.
     ///
-    /// File times only decide about whole segments. Timestamps are exact, but they count only if the newest record was
-    /// written without delay, which is not so while a producer replays old events.
+    /// File times only decide about whole segments. Timestamps do not count, because producers choose them.
     ///
     /// # Errors
     /// A file or an index cannot be read.
-    pub fn first_batch_written_since(&self, since_ms: i64, up_to: i64) -> Result<i64, StorageError> {
-        let (mut offset, delay_ms) = self.with_retry(None, || self.first_segment_written_since(since_ms))?;
-        if let Some(delay_ms) = delay_ms.filter(|delay_ms| *delay_ms <= MAX_WRITE_DELAY_MS)
-            && let Some(found) = self.offset_for_timestamp(since_ms.saturating_sub(delay_ms).max(0))?
-        {
-            offset = offset.max(found.offset);
-        }
+    pub fn first_batch_written_since(
+        &self,
+        since_ms: i64,
+        old_end: i64,
+        up_to: i64,
+    ) -> Result<i64, StorageError> {
+        let offset = self.with_retry(None, || self.first_segment_written_since(since_ms))?.max(old_end);
         let start = self.log_start_offset();
         let offset = offset.min(up_to.saturating_sub(1));
         if offset <= start {
@@ -128,22 +124,16 @@ impl LogReader {
         Ok(Batch::parse(&read.bytes).map_or(start, |batch| batch.header.base_offset.clamp(start, offset)))
     }
 
-    /// Returns the base offset of the first segment that was modified at or after `since_ms`, and the milliseconds by
-    /// which the last write followed the newest timestamp. Returns the log end offset if there is no such segment.
-    fn first_segment_written_since(&self, since_ms: i64) -> Result<(i64, Option<i64>), StorageError> {
+    /// Returns the base offset of the first segment that was modified at or after `since_ms`, or the log end offset.
+    fn first_segment_written_since(&self, since_ms: i64) -> Result<i64, StorageError> {
         let mut offset = self.log_end_offset();
-        let mut delay_ms = None;
         for segment in self.shared.segments().iter().rev().filter(|segment| segment.size() > 0) {
-            let modified_ms = segment.modified_ms()?;
-            if modified_ms < since_ms {
+            if segment.modified_ms()? < since_ms {
                 break;
             }
             offset = offset.min(segment.base_offset);
-            if delay_ms.is_none() {
-                delay_ms = Some(modified_ms.saturating_sub(segment.newest_ms()?).max(0));
-            }
         }
-        Ok((offset, delay_ms))
+        Ok(offset)
     }
 
     /// Returns whether a whole segment lies below the log start offset.

@@ -40,27 +40,30 @@ fn written_for_10_minutes(dir: &Path, delay_ms: i64) -> Log {
 }
 
 #[test]
-fn recent_batches_are_found_within_a_segment() {
-    for delay_ms in [0, 5_000] {
-        let dir = scratch();
-        let reader = written_for_10_minutes(dir.path(), delay_ms).reader();
-        assert_eq!(reader.first_batch_written_since(NOW - 2 * MINUTE_MS - 100, 20).unwrap(), 14);
-        assert_eq!(reader.first_batch_written_since(NOW - 60 * MINUTE_MS, 20).unwrap(), 0);
-    }
+fn segment_is_cut_at_the_batch_that_may_be_recent() {
+    let dir = scratch();
+    let reader = written_for_10_minutes(dir.path(), 0).reader();
+    let since_ms = NOW - 2 * MINUTE_MS;
+    let found = [2, 14, 15].map(|old_end| reader.first_batch_written_since(since_ms, old_end, 20).unwrap());
+    assert_eq!(found, [8, 14, 14]);
+    assert_eq!(reader.first_batch_written_since(NOW - 60 * MINUTE_MS, 0, 20).unwrap(), 0);
 }
 
 #[test]
 fn old_timestamps_do_not_make_recent_writes_old() {
     let dir = scratch();
-    let reader = written_for_10_minutes(dir.path(), 60 * MINUTE_MS).reader();
-    assert_eq!(reader.first_batch_written_since(NOW - 2 * MINUTE_MS, 20).unwrap(), 8);
+    let mut log = written_for_10_minutes(dir.path(), 60 * MINUTE_MS);
+    append(&mut log, &idempotent(10, 1, 0, NOW, &[b"current"])).unwrap();
+    let modified = UNIX_EPOCH + Duration::from_millis(NOW as u64);
+    File::open(dir.path().join(format!("{:020}.log", 8))).unwrap().set_modified(modified).unwrap();
+    assert_eq!(log.reader().first_batch_written_since(NOW - 2 * MINUTE_MS, 0, 21).unwrap(), 8);
 }
 
 #[test]
 fn idle_log_keeps_its_last_committed_batch() {
     let dir = scratch();
     let reader = written_for_10_minutes(dir.path(), 0).reader();
-    let found = [20, 12, 0].map(|up_to| reader.first_batch_written_since(NOW + MINUTE_MS, up_to).unwrap());
+    let found = [20, 12, 0].map(|up_to| reader.first_batch_written_since(NOW + MINUTE_MS, 0, up_to).unwrap());
     assert_eq!(found, [18, 10, 0]);
 }
 

@@ -105,6 +105,9 @@ def scale(cluster, _step):
 @contextlib.contextmanager
 def scale_slowly(cluster, step):
     """Copies so slowly that the leaders shorten their logs, and that the faults meet running moves."""
+    # A move skips only the records that are over 2 minutes old.
+    started = cluster.history.since(0, "settled")[0]["time"]
+    time.sleep(max(0, started + 150 - time.time()))
     cluster.spec["config"]["milena.reassignment.max.bytes.per.second"] = 16 << 10
     with scale(cluster, step):
         yield

@@ -31,6 +31,7 @@ clock        seconds: a clock jump
 loss_report  topic, reason: an Event about lost records
 settled      the cluster has recovered, has applied the user's intent, and its disks are synced
 health       green, writable: see observations.probe_health
+shortened_log  pod: a leader deleted local records so that a new replica skips them
 usage        pod, memory, descriptors
 stuck, panic, leak, note, hanging_transaction, takeover, client_error and harness_error have a message.
 diverged_source has a topic and a message.

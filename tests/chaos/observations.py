@@ -206,6 +206,8 @@ def collected_logs(cluster, folder):
                         cluster.record("panic", message=f"{pod}: {line.strip()}")
                     elif "milena transactions abort" in line:
                         cluster.record("hanging_transaction", message=f"{pod}: {line.strip()}")
+                    elif "shortened the log for a new replica" in line:
+                        cluster.record("shortened_log", pod=pod)
 
 
 def keep_evidence(cluster, folder):

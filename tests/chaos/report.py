@@ -37,12 +37,15 @@ def count(events):
             totals["records"] += event.get("count", 1)
         if event["type"] == "transitions":
             totals["partition states"] += event["states"]
+        if event["type"] == "shortened_log":
+            totals["shortened logs"] += 1
         if event["type"] == "step" and event["state"] == "ended":
             totals["faults" if event["name"] in schedule.FAULTS else "actions"] += 1
     return totals
 
 
 def describe_totals(totals):
-    counts = (f"{totals[name]} {name}" for name in ("seeds", "faults", "actions", "partition states", "records"))
+    names = ("seeds", "faults", "actions", "shortened logs", "partition states", "records")
+    counts = (f"{totals[name]} {name}" for name in names)
     rate = totals["records"] / totals["seconds"]
     return f"{totals['seconds'] / 3600:.2f} hours, {', '.join(counts)} ({rate:.0f} per second)"

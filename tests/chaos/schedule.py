@@ -112,7 +112,7 @@ ACTIONS = {
     "refuse_change": Kind(claims="manifests", failures=0),
     "restart_brokers": Kind(claims="manifests"),
     "scale": Kind(claims="manifests node data"),
-    "scale_slowly": Kind(needs="local_history", claims="manifests node data"),
+    "scale_slowly": Kind(needs="local_history", claims="manifests node data", first=True),
     "reassign": Kind(claims="manifests", failures=0),
     "apply_force": Kind(claims="manifests", failures=0),
     "change_access": Kind(needs="acls", claims="manifests", failures=0),

@@ -124,7 +124,7 @@ def commit_offsets(cluster, group):
     return offsets(cluster, group)
 
 
-def test_cluster_sleeps_quietly_and_its_backups_are_complete(cluster, start_broker, tmp_path):
+def test_cluster_sleeps_quietly(cluster):
     cluster.milena("produce", "orders", stdin="".join(f"{number}\n" for number in range(1000)))
     before = (identities(cluster), leaders(cluster), cluster.warnings())
     status = cluster.hibernate()
@@ -134,14 +134,21 @@ def test_cluster_sleeps_quietly_and_its_backups_are_complete(cluster, start_brok
     refusal = milena("--kubeconfig", cluster.plane.admin, "-n", cluster.namespace, "health", check=False)
     assert "the KafkaCluster demo in namespace kafka is hibernated" in refusal.stderr
 
-    restored = start_broker(arguments=[f"--object-storage=file://{tmp_path}", f"--restore-from={cluster.bucket}"])
-    read = ("-b", restored.bootstrap, "consume", "orders", "--template", "{value} ")
-    assert len(milena(*read).stdout.split()) == 1000
-
     cluster.run_advice(refusal.stderr)
     cluster.wait_until_awake()
     assert len(cluster.values("orders")) == 1000
     assert (identities(cluster), leaders(cluster), cluster.warnings()) == before
+
+
+@pytest.mark.long
+def test_backups_of_a_hibernated_cluster_are_complete(cluster, start_broker, tmp_path):
+    cluster.milena("produce", "orders", stdin="newest\n" * 1000)
+    stored = cluster.values("orders")
+    cluster.hibernate()
+    restored = start_broker(arguments=[f"--object-storage=file://{tmp_path}", f"--restore-from={cluster.bucket}"])
+    read = milena("-b", restored.bootstrap, "consume", "orders", "--template", "{value} ")
+    cluster.wake()
+    assert sorted(read.stdout.encode().split()) == sorted(stored)
 
 
 def move_back_a_month(cluster):

@@ -4,8 +4,8 @@
 //! behind. That replica lacks the state of the producers that wrote before, so it fetches again only after it has
 //! loaded their state from the bucket. It cannot join the ISR until then. A marker file keeps this across restarts.
 //!
-//! Later replicas start at the shortened offset too. They wait only for their first attempt to load the state, so that
-//! they can join while the bucket is down.
+//! The replicas of later moves start at the shortened offset too. They wait only for their first attempt to load the
+//! state, so that they can join while the bucket is down.
 
 use std::{
     fs,
@@ -204,10 +204,14 @@ impl Partition {
         if self.skip.has_skipped.load(Ordering::Acquire) {
             return true;
         }
+        // Only a move can afford to wait, because the old replicas keep the partition available.
+        let state = self.state.load();
+        if !state.adding.contains(&self.me.broker) || state.isr.contains(&self.me) {
+            return false;
+        }
         let reader = self.reader();
         reader.log_start_offset() == reader.log_end_offset()
             && !self.skip.has_tried_load.load(Ordering::Acquire)
-            && !self.state.load().isr.contains(&self.me)
     }
 }
 
@@ -321,13 +325,13 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn other_replicas_wait_only_for_their_first_attempt() {
+    async fn only_other_moves_wait_and_only_for_their_first_attempt() {
         let returning = format!("replicas=0,1 leader=1 leaderEpoch=6 partitionEpoch=60 isr={OLD} elr=");
-        for (mode, cause, state, is_empty) in [
-            ("moves", Some("join"), added(OLD, 60), true),
-            ("moves", Some("balancing"), added(OLD, 60), false),
-            ("never", Some("join"), added(OLD, 60), false),
-            ("moves-and-rebuilds", None, returning, false),
+        for (mode, cause, state, is_empty, waits) in [
+            ("moves", Some("join"), added(OLD, 60), true, true),
+            ("moves", Some("balancing"), added(OLD, 60), false, true),
+            ("never", Some("join"), added(OLD, 60), false, false),
+            ("moves-and-rebuilds", None, returning, false, false),
         ] {
             let dir = tempfile::tempdir().unwrap();
             let follower = replica(dir.path(), mode, cause, &state);
@@ -335,7 +339,7 @@ mod tests {
                 follower.with_log(|log| log.truncate_fully_and_start_at(0, 0).unwrap());
             }
             restart_at(&follower, 10);
-            assert_eq!(follower.needs_producer_state(), mode != "never", "{mode} {cause:?} {state}");
+            assert_eq!(follower.needs_producer_state(), waits, "{mode} {cause:?} {state}");
             follower.note_producer_load_attempt();
             assert!(!follower.needs_producer_state(), "{mode} {cause:?} {state}");
             // A leader that keeps deleting records cannot hold the replica back.

@@ -9,7 +9,10 @@ use std::{
 };
 
 use backon::{BackoffBuilder as _, ExponentialBuilder};
-use milena_archive::tier::{Archive, ArchivedLog, Keeper, LocalLog, Policy, TierError};
+use milena_archive::{
+    bucket::Bucket,
+    tier::{Archive, ArchivedLog, Keeper, LocalLog, Policy, TierError},
+};
 use milena_config::{BrokerConfig, TopicConfig};
 use milena_control::cluster::{ClusterImage, OBJECT_STORAGE};
 use milena_crds::{partition::PartitionKey, schemas_topic};
@@ -112,7 +115,7 @@ pub(super) async fn run(node: &Arc<Node>, storage: &Arc<Storage>, archive: &Arc<
         block_in_place(|| match is_tick {
             true => scanner.scan(&node.view(), Instant::now(), |replica| {
                 let watched = follow_replica(node, storage, &mut all, replica)?;
-                watched.maintain(&node.remover, &config, checks_retention, postpones_rolls);
+                watched.maintain(&node.remover, &storage.bucket, &config, checks_retention, postpones_rolls);
                 watched.roll_deadline(&config, postpones_rolls)
             }),
             false => follow_view(node, storage, &mut all),
@@ -237,6 +240,7 @@ impl WatchedReplica {
     fn maintain(
         &mut self,
         remover: &FileRemover,
+        bucket: &Bucket,
         broker: &BrokerConfig,
         checks_retention: bool,
         postpones_rolls: bool,
@@ -267,14 +271,26 @@ impl WatchedReplica {
         if std::mem::replace(&mut self.may_shorten, may_shorten) != may_shorten {
             self.archived.wake_keeper();
         }
-        let truncations = reader.truncations();
-        if self.producers.as_ref().is_none_or(|(seen, _)| *seen != truncations) {
-            let lacking = replica.with_log(|log| log.lacks_producers_before()).flatten();
-            let learn = |offset| {
-                Task(tokio::spawn(load_earlier_producers(replica.clone(), self.archived.clone(), offset)))
-            };
-            self.producers = Some((truncations, lacking.map(learn)));
+        self.start_producer_load(bucket, reader.truncations());
+    }
+
+    /// Starts to load the state of earlier producers, if a truncation has discarded it or the replica waits for it.
+    fn start_producer_load(&mut self, bucket: &Bucket, truncations: u64) {
+        let replica = &self.replica;
+        if let Some((seen, task)) = &self.producers
+            && *seen == truncations
+        {
+            let is_loading = task.as_ref().is_some_and(|task| !task.0.is_finished());
+            if is_loading || !replica.needs_producer_state() {
+                return;
+            }
         }
+        let lacking = replica.with_log(|log| log.lacks_producers_before()).flatten();
+        let task = lacking.map(|offset| {
+            let load = load_earlier_producers(replica.clone(), self.archived.clone(), bucket.clone(), offset);
+            Task(tokio::spawn(load))
+        });
+        self.producers = Some((truncations, task));
     }
 
     /// Returns when the leader must roll the active segment so that its records are uploaded.
@@ -419,7 +435,12 @@ fn policy(node: &Node, storage: &Storage, replica: &Partition) -> Policy {
 /// Loads the state of the producers that wrote before `offset` from the bucket, and adds it to the log's
 /// producer state. Appends continue during the load, and treat those producers as new until it finishes, unless
 /// [`Partition::needs_producer_state`] holds a follower back.
-async fn load_earlier_producers(replica: Arc<Partition>, archived: Arc<ArchivedLog>, mut offset: i64) {
+async fn load_earlier_producers(
+    replica: Arc<Partition>,
+    archived: Arc<ArchivedLog>,
+    bucket: Bucket,
+    mut offset: i64,
+) {
     let mut has_warned = false;
     let mut note_failure = |cause: &str| {
         let partition = replica.name();
@@ -441,6 +462,9 @@ async fn load_earlier_producers(replica: Arc<Partition>, archived: Arc<ArchivedL
             );
         }
     };
+    if let Some(failure) = bucket.trouble() {
+        note_failure(&failure.error.to_string());
+    }
     for wait in RETRY_WAITS.build() {
         let mut read = pin!(archived.read_producers_before(offset));
         let result = match timeout(PRODUCER_LOAD_TIMEOUT, &mut read).await {
@@ -468,6 +492,9 @@ async fn load_earlier_producers(replica: Arc<Partition>, archived: Arc<ArchivedL
                     replica.announce_change();
                     return;
                 };
+                if lacking == offset {
+                    note_failure("the state cannot be written to the disk");
+                }
                 offset = lacking;
             }
             Err(error) => note_failure(&error.to_string()),

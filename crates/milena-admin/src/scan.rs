@@ -29,6 +29,8 @@ const SHARED_FETCH_BYTES: i32 = 1 << 20;
 const PEEK_BYTES: i32 = 32 << 10;
 /// Maximum time to wait for records that a leader downloads from its bucket.
 const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(10);
+/// Time that one fetch waits for such a download. Before 3.8, Apache Kafka cancels the download then.
+const DOWNLOAD_WAIT_MS: i32 = 3000;
 /// Interval between fetches during such a download.
 const DOWNLOAD_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -163,7 +165,7 @@ impl Cluster {
         committed: bool,
     ) -> Result<FetchResponse> {
         let entries = partitions.iter().map(|partition| (topic, partition.clone()));
-        let request = fetch_request(entries, SCAN_FETCH_BYTES).with_isolation_level(i8::from(committed));
+        let mut request = fetch_request(entries, SCAN_FETCH_BYTES).with_isolation_level(i8::from(committed));
         let mut empty_since = None;
         loop {
             let response = self.ask(leader, &request, SCAN_FETCH_VERSION).await?;
@@ -184,6 +186,8 @@ impl Cluster {
                     Resource::Topic(topic.to_owned())
                 })?;
             }
+            request.min_bytes = 1;
+            request.max_wait_ms = DOWNLOAD_WAIT_MS;
             sleep(DOWNLOAD_POLL_INTERVAL).await;
         }
     }

@@ -35,6 +35,8 @@ const READ_BYTES: i32 = 256 << 10;
 /// The last request versions that use topic names rather than topic ids.
 const FETCH_VERSION: i16 = 12;
 const LIST_OFFSETS_VERSION: i16 = 7;
+/// Time that a leader may take to download records from its bucket. Before 3.8, Apache Kafka cancels the download then.
+const DOWNLOAD_WAIT_MS: i32 = 3000;
 /// Timeout of a request to another broker of this cluster.
 const PEER_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -157,8 +159,9 @@ impl<'a> Log<'a> {
             Log::Source(_, place) | Log::Peer(_, place) => place,
         };
         let deadline = Instant::now() + DOWNLOAD_TIMEOUT;
+        let mut max_wait_ms = 0;
         loop {
-            let bytes = self.fetch(place, offsets.start).await?;
+            let bytes = self.fetch(place, offsets.start, max_wait_ms).await?;
             // A leader responds without records while it waits for its bucket.
             if !bytes.is_empty() || !self.is_only_in_bucket(offsets.start).await? {
                 return Ok(bytes);
@@ -167,13 +170,16 @@ impl<'a> Log<'a> {
                 let message = "the leader's bucket has not returned the records";
                 check(ResponseError::RequestTimedOut.code(), Some(message), place.topic)?;
             }
+            max_wait_ms = DOWNLOAD_WAIT_MS;
             sleep(DOWNLOAD_POLL_INTERVAL).await;
         }
     }
 
-    async fn fetch(self, place: PartitionLeader<'_>, offset: i64) -> Result<Bytes> {
+    async fn fetch(self, place: PartitionLeader<'_>, offset: i64, max_wait_ms: i32) -> Result<Bytes> {
         let partition = records_from(place.index, offset, READ_BYTES);
-        let request = fetch_request([(place.topic, partition)], READ_BYTES);
+        let request = fetch_request([(place.topic, partition)], READ_BYTES)
+            .with_min_bytes(1)
+            .with_max_wait_ms(max_wait_ms);
         let mut response = self.ask(&request, FETCH_VERSION).await?;
         // The source withholds records while the mirror is over its quota.
         while response.responses.is_empty() && response.throttle_time_ms > 0 {

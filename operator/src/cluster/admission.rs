@@ -59,7 +59,7 @@ pub(crate) async fn review(
                 accepted = Accepted::new(&requested.metadata, spec);
             } else {
                 accepted.spec = revoke_access(context, observed).await.unwrap_or(accepted.spec);
-                accepted.spec.storage.delete_with_cluster &= spec.storage.delete_with_cluster;
+                keep_volumes_as_requested(&mut accepted.spec, &spec);
                 // A mistake elsewhere in the spec must not keep the cluster asleep.
                 if accepted.spec.hibernates() && !spec.hibernates() {
                     accepted.spec.hibernate = spec.hibernate;
@@ -83,6 +83,18 @@ pub(crate) async fn review(
     }
     findings.failures.problems = problems;
     Ok(())
+}
+
+/// Applies `deleteWithCluster: false` from a refused spec, because the user may delete the cluster next.
+fn keep_volumes_as_requested(accepted: &mut KafkaClusterSpec, requested: &KafkaClusterSpec) {
+    accepted.storage.delete_with_cluster &= requested.storage.delete_with_cluster;
+    for pool in &mut accepted.pools {
+        let requested_pool = requested.pools.iter().find(|other| other.name == pool.name);
+        if let (Some(storage), Some(requested_pool)) = (&mut pool.storage, requested_pool) {
+            let requested_storage = requested_pool.storage.as_ref().unwrap_or(&requested.storage);
+            storage.delete_with_cluster &= requested_storage.delete_with_cluster;
+        }
+    }
 }
 
 /// Returns the spec in effect with the access of the refused spec, if that only removes access and can be served.
@@ -248,4 +260,26 @@ fn preview(
     let before = observed.rollout_record(cluster)?;
     template_revisions::choose(cluster, &before, &observed.sets)?;
     build::build(cluster, Evictable::Any, Some(&ResolvedListeners::unresolved(locations)))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn spec(deletes_pool_volumes: bool) -> KafkaClusterSpec {
+        let storage = json!({"size": "1Gi", "deleteWithCluster": deletes_pool_volumes});
+        let pool = json!({"name": "large", "firstId": 100, "brokers": 1, "storage": storage});
+        serde_json::from_value(json!({"brokers": 1, "pools": [pool]})).unwrap()
+    }
+
+    #[test]
+    fn refused_spec_can_keep_the_volumes_of_a_pool_but_not_delete_them() {
+        for (before, requested, after) in [(true, false, false), (false, true, false), (true, true, true)] {
+            let mut accepted = spec(before);
+            keep_volumes_as_requested(&mut accepted, &spec(requested));
+            assert_eq!(accepted.pools[0].storage.as_ref().unwrap().delete_with_cluster, after);
+        }
+    }
 }

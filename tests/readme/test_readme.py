@@ -61,6 +61,10 @@ ELSEWHERE = {
     "kubectl scale mkc/demo --replicas=1": "tests/clients/test_scale_down.py",
     "kubectl annotate --overwrite mkc demo milena.dev/confirm-scale-down=": "tests/clients/test_scale_down.py",
     """kubectl patch mkt orders --type=merge --patch='{"spec": {"replicas":""": "tests/clients/test_growth.py",
+    """kubectl patch mkc demo --type=merge --patch='{"spec": {"hibernate":""": "tests/cluster/test_pools.py",
+    "kubectl annotate mkc demo milena.dev/hibernate-local-volumes=": "tests/cluster/test_pools.py",
+    "kubectl wait mkc/demo --for=condition=Hibernated": "tests/clients/test_hibernation.py",
+    "kubectl wait mkc/demo --for=condition=Ready --timeout=10m": "tests/clients/test_hibernation.py",
     "kubectl annotate --overwrite mkt scratch ": "tests/clients/test_remedies_brokers.py",
     "mkdir -p saved/": "tests/clients/test_lost_log.py",
     "cp partition.metadata saved/": "tests/clients/test_lost_log.py",
@@ -114,6 +118,8 @@ FOREIGN_YAML = (
     "apiVersion: gateway.networking.k8s.io/",
     # A Compose file.
     "services:",
+    # Part of a Flux Kustomization.
+    "healthCheckExprs:",
     # Part of a pod manifest. tests/cluster/test_service_accounts.py runs a pod with these fields.
     "spec:\n  serviceAccountName:",
 )

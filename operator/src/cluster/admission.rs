@@ -271,7 +271,7 @@ mod tests {
     fn spec(deletes_pool_volumes: bool) -> KafkaClusterSpec {
         let storage = json!({"size": "1Gi", "deleteWithCluster": deletes_pool_volumes});
         let pool = json!({"name": "large", "firstId": 100, "brokers": 1, "storage": storage});
-        serde_json::from_value(json!({"brokers": 1, "pools": [pool]})).unwrap()
+        serde_json::from_value(json!({"storage": {"size": "1Gi"}, "pools": [pool]})).unwrap()
     }
 
     #[test]

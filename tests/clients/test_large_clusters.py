@@ -105,8 +105,9 @@ def test_only_broker_of_a_zone_returns_from_a_drain_and_leads_at_once(tmp_path):
             cluster.run_operator()
             cluster.kubectl("annotate", "mkc/demo", "milena.dev/empty-brokers-")
             cluster.wait_for_moves(range(5))
-            assert_spread(cluster, range(5))
             wait.until(lambda: cluster.topics.leader_counts() == dict.fromkeys(range(5), 8), "the leaders", every=0.5)
+            # A broker's metadata can be older than the cluster's status.
+            wait.until(lambda: assert_spread(cluster, range(5)) is None, "the spread", every=0.5)
         wait.until(lambda: "returningBrokers" not in cluster.get("kc/demo")["status"], "the status", every=0.5)
 
 

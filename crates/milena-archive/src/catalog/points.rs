@@ -121,7 +121,7 @@ impl RestorePoints {
         }
     }
 
-    /// Returns what is missing from the last restore point that [`RestorePoints::take`] has written.
+    /// Returns the gaps in the last restore point that [`RestorePoints::take`] has written.
     pub fn gaps(&self) -> &Gaps {
         &self.gaps
     }
